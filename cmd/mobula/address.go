@@ -69,21 +69,24 @@ func newAddress() *cobra.Command {
 type target struct {
 	address string
 	timeout time.Duration // for ask; 0 means callTimeout
-	exact   bool          // do not resolve another node's address to this machine's node
+	exact   bool          // mean only the node at the address, or the default node if there is no address
 }
 
 // flags adds the --address flag.
 func (t *target) flags(cmd *cobra.Command) {
+	implicit := "the default node or that of ray start"
+	if t.exact {
+		implicit = "the node in the default directory"
+	}
 	cmd.Flags().StringVar(&t.address, "address", "",
-		"node to connect to: its directory, its cluster's host:port, or auto (default: $"+addressVariable+", or else the node in the default directory)")
+		"node to connect to: its directory, its cluster's host:port, or auto (default: $"+addressVariable+", or else "+implicit+")")
 }
 
 // resolve returns the address of the node as a path.
 func (t *target) resolve(ctx context.Context) (string, error) {
 	address := cmp.Or(t.address, os.Getenv(addressVariable))
 	if address == "" {
-		dir, err := defaultDir()
-		return "unix:" + dir, err
+		return t.implicit(ctx)
 	}
 	if !registry.NeedsLookup(address) {
 		return address, nil
@@ -94,6 +97,17 @@ func (t *target) resolve(ctx context.Context) (string, error) {
 			address, quote(node.Dir))
 	}
 	return "unix:" + node.Dir, err
+}
+
+// implicit returns the address of the node that is meant without an address: the default node if it runs, or else a node of "ray start".
+func (t *target) implicit(ctx context.Context) (string, error) {
+	if !t.exact {
+		if node, found, err := registry.FindImplicit(ctx); found || err != nil {
+			return "unix:" + node.Dir, err
+		}
+	}
+	dir, err := defaultDir()
+	return "unix:" + dir, err
 }
 
 // dial connects to the node.

@@ -36,7 +36,9 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"TASK", "task_id", func(t row) any { return hex.EncodeToString(t.GetTaskId()) }},
 		{"FUNCTION", "function", func(t row) any { return t.GetFunction() }},
 		{"", "kind", func(t row) any { return short(t.GetKind()) }},
-		{"STATE", "state", func(t row) any { return short(t.GetState()) }},
+		{"STATE", "", func(t row) any { return taskState(t) }},
+		{"", "state", func(t row) any { return short(t.GetState()) }},
+		{"", "infeasible", func(t row) any { return t.GetInfeasible() }},
 		{"ATTEMPT", "attempt", func(t row) any { return t.GetAttempt() }},
 		{"AGE", "submitted", func(t row) any { return stamp(t.GetSubmittedUnixNs()) }},
 		{"PID", "pid", func(t row) any { return process(t.GetPid()) }},
@@ -51,6 +53,14 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"", "parent_task_id", func(t row) any { return hex.EncodeToString(t.GetParentTaskId()) }},
 		{"ERROR", "error", func(t row) any { return t.GetError() }},
 	}
+}
+
+// taskState returns the state of a task for a table, which tells infeasible tasks from other queued ones.
+func taskState(t *mobulav1.TaskInfo) state {
+	if t.GetInfeasible() {
+		return state(reasonName(mobulav1.WaitReason_WAIT_REASON_INFEASIBLE))
+	}
+	return short(t.GetState())
 }
 
 func actorColumns() []column[*mobulav1.ActorInfo] {
@@ -177,7 +187,9 @@ func jobColumns() []column[*mobulav1.JobInfo] {
 	type row = *mobulav1.JobInfo
 	return []column[row]{
 		{"JOB", "job_id", func(j row) any { return hex.EncodeToString(j.GetRecord().GetJobId()) }},
-		{"STATE", "state", func(j row) any { return short(j.GetRecord().GetStatus()) }},
+		{"STATE", "", func(j row) any { return jobState(j.GetRecord()) }},
+		{"", "state", func(j row) any { return short(j.GetRecord().GetStatus()) }},
+		{"", "exit_status_unknown", func(j row) any { return j.GetRecord().GetCause().GetExitStatusUnknown() }},
 		{"PROGRAM", "", func(j row) any { return filepath.Base(j.GetRecord().GetProgram()) }},
 		{"", "program", func(j row) any { return j.GetRecord().GetProgram() }},
 		{"LANGUAGE", "language", func(j row) any { return shortName(j.GetRecord().GetLanguage().String()) }},
@@ -185,12 +197,20 @@ func jobColumns() []column[*mobulav1.JobInfo] {
 		{titleNode, "node_id", func(j row) any { return nodeIDOf(j.GetRecord().GetNode().GetNodeId()) }},
 		{"AGE", "started", func(j row) any { return stamp(j.GetRecord().GetStartedUnixNs()) }},
 		{"", "ended", func(j row) any { return stamp(j.GetRecord().GetEndedUnixNs()) }},
-		{"TASKS", "tasks", func(j row) any { return j.GetTasks() }},
+		{"UNFINISHED TASKS", "tasks", func(j row) any { return j.GetTasks() }},
 		{"WORKERS", "workers", func(j row) any { return j.GetWorkers() }},
 		{"MEMORY", "inline_bytes", func(j row) any { return bytesCount(j.GetInlineBytes()) }},
 		{"NAMESPACE", "namespace", func(j row) any { return j.GetRecord().GetNamespace() }},
 		{"CAUSE", "cause", func(j row) any { return j.GetRecord().GetCause().GetMessage() }},
 	}
+}
+
+// jobState returns the state of a job for a table, which does not call a job successful if its driver may have failed.
+func jobState(j *mobulav1.JobRecord) state {
+	if j.GetCause().GetExitStatusUnknown() {
+		return "exited"
+	}
+	return short(j.GetStatus())
 }
 
 func workerColumns() []column[*mobulav1.WorkerInfo] {

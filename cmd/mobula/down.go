@@ -22,7 +22,7 @@ const (
 )
 
 func newDown() *cobra.Command {
-	var t target
+	t := target{exact: true} // Someone who names the head must not stop a member instead.
 	timeout, force := 30*time.Second, false
 	cmd := &cobra.Command{
 		Use:   "down",
@@ -47,7 +47,6 @@ the command does nothing.
 
 // down stops the node. The lock on its directory shows reliably when it has exited, whatever else fails.
 func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error {
-	t.exact = true // Someone who names the head must not stop a member instead.
 	address, err := t.resolve(ctx)
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func newList() *cobra.Command {
 		newListOf("functions", "List the functions, constructors and methods of Go jobs, with their signatures", functionColumns(), listFunctions, nil, "job"),
 		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
 		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(), listRuntimeEnvs, nil),
-		newListOf("events", "List the events of nodes, jobs, workers and actors, newest first", eventColumns(), listEvents, nil, "job", "problems"),
+		newListOf("events", "List the events of nodes, jobs, workers, actors and failed tasks, newest first", eventColumns(), listEvents, nil, "job", "problems"),
 		newListOf("libraries", "List the latest status of Serve, Tune, Train and Data; --json has the details", libraryColumns(), listLibraries, nil, "job"),
 		newListOf("workers", "List worker processes, including recently exited ones", workerColumns(), listWorkers, mobulav1.WorkerState_name, "job"),
 	)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -107,18 +108,50 @@ func sizeColumns() []column[memoryGroup] {
 func callSiteColumns() []column[memoryGroup] {
 	return append(sizeColumns(), []column[memoryGroup]{
 		{"", "job_id", func(g memoryGroup) any { return hex.EncodeToString(g.GetJobId()) }},
-		{"FUNCTION", "function", func(g memoryGroup) any { return g.GetFunction() }},
-		{"CALL SITE", "call_site", func(g memoryGroup) any { return g.GetCallSite() }},
+		{"", "function", func(g memoryGroup) any { return g.GetFunction() }},
+		{"", "call_site", func(g memoryGroup) any { return g.GetCallSite() }},
+		{"MADE BY", "", func(g memoryGroup) any { return cmp.Or(g.GetFunction(), "put") }},
+		{"CALL SITE", "", func(g memoryGroup) any { return describeSite(g) }},
 	}...)
+}
+
+// describeSite returns the call site of a group, or says why it has none.
+func describeSite(g memoryGroup) string {
+	if g.GetFunction() == "" {
+		return cmp.Or(g.GetCallSite(), "(by the client: code of functions, and large arguments)")
+	}
+	return cmp.Or(g.GetCallSite(), "(not recorded)")
+}
+
+// describeHolder returns the program or the class of a holder that is a process, and otherwise says what the holder stands for.
+func describeHolder(g memoryGroup) string {
+	switch g.GetHolder() {
+	case "node":
+		return "(arguments of unfinished tasks, lineage, and refs inside values)"
+	case "peer":
+		return "(the processes of another node)"
+	default:
+		return g.GetFunction()
+	}
+}
+
+// holderProcess returns the kind of a holder, with its process id if it has one.
+func holderProcess(g memoryGroup) string {
+	if g.GetPid() == 0 {
+		return g.GetHolder()
+	}
+	return fmt.Sprintf("%s %d", g.GetHolder(), g.GetPid())
 }
 
 func holderColumns() []column[memoryGroup] {
 	return append(sizeColumns()[:3], []column[memoryGroup]{
 		{"", "job_id", func(g memoryGroup) any { return hex.EncodeToString(g.GetJobId()) }},
-		{"HOLDER", "holder", func(g memoryGroup) any { return g.GetHolder() }},
+		{"HOLDER", "", func(g memoryGroup) any { return holderProcess(g) }},
+		{"", "holder", func(g memoryGroup) any { return g.GetHolder() }},
 		{titleNode, "node_id", func(g memoryGroup) any { return nodeIDOf(g.GetNodeId()) }},
-		{"PID", "pid", func(g memoryGroup) any { return process(g.GetPid()) }},
+		{"", "pid", func(g memoryGroup) any { return process(g.GetPid()) }},
 		{"", "worker_id", func(g memoryGroup) any { return hex.EncodeToString(g.GetWorkerId()) }},
-		{"NAME", "name", func(g memoryGroup) any { return g.GetFunction() }},
+		{"NAME", "", func(g memoryGroup) any { return describeHolder(g) }},
+		{"", "name", func(g memoryGroup) any { return g.GetFunction() }},
 	}...)
 }

@@ -376,6 +376,17 @@ func TestRayStopLeavesOtherNodesAlone(t *testing.T) {
 	_, banner := second.startHead()
 	hung, _ := strconv.Atoi(submatch(t, pidInBanner, banner))
 
+	for _, c := range []struct {
+		m    rayMachine
+		says string
+	}{{second, fmt.Sprintf(`"pid": %d,`, hung)}, {m, "several clusters"}, {m.with("SLURM_JOB_ID=3"), `Start one with "mobula up"`}} {
+		if r := runIn(t, c.m.env, "list", "nodes", "--json"); !strings.Contains(r.stdout+r.stderr, c.says) {
+			t.Errorf("a command without an address, with %v: want %q, got %+v", c.m.env, c.says, r)
+		}
+	}
+	if r := runIn(t, second.env, "down"); !alive(hung) {
+		t.Errorf("down has stopped a node of ray start: %+v", r)
+	}
 	if got := first.must("stop"); got != "Stopped 1 node.\n" || !alive(hung) {
 		t.Errorf("stop in the first job: %q", got)
 	}

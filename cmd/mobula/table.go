@@ -196,7 +196,7 @@ func colourOf(s state) string {
 		return green
 	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building", "joining", "leaving":
 		return yellow
-	case "failed", "dead", "error", "silent":
+	case "failed", "dead", "error", "silent", "infeasible":
 		return red
 	default:
 		return dim

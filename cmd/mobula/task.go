@@ -92,6 +92,11 @@ func printTask(w io.Writer, r *mobulav1.GetTaskResponse) error {
 	}
 	printArguments(out, "Inputs", r.GetInputs(), r.GetInputsOmitted())
 	printArguments(out, "Consumers", r.GetConsumers(), r.GetConsumersOmitted())
+	switch t[0].GetState() {
+	case mobulav1.TaskState_TASK_STATE_WAITING, mobulav1.TaskState_TASK_STATE_QUEUED, mobulav1.TaskState_TASK_STATE_BLOCKED:
+		out.printf("\nTo see what the task waits for, run: mobula explain %x\n", t[0].GetTaskId())
+	default: // The task waits for nothing.
+	}
 	return out.err
 }
 

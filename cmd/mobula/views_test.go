@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -61,6 +62,21 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 	if text := must(t, at("task", failed.ID)...); !strings.Contains(text, "Phases:") || !strings.Contains(text, "no luck?[31m") {
 		t.Errorf("the failed task is printed as\n%s", text)
 	}
+	for _, c := range []struct {
+		command []string
+		want    string
+	}{
+		{[]string{"task", waiting.ID}, "mobula explain " + waiting.ID}, {[]string{"explain", waiting.ID}, "task " + waiting.ID + ": example.after"},
+		{[]string{"list", "events", "--problems"}, failed.ID}, {[]string{"list", "events", "--problems"}, "1 task of example.fail failed: "},
+		{[]string{"list", "jobs"}, "UNFINISHED TASKS"},
+	} {
+		if text := must(t, at(c.command...)...); !strings.Contains(text, c.want) {
+			t.Errorf("%v does not print %q:\n%s", c.command, c.want, text)
+		}
+	}
+	if text := must(t, at("memory")...); slices.Contains(strings.Fields(text), "-") {
+		t.Errorf("a row of the memory has an empty cell:\n%s", text)
+	}
 	type step struct {
 		Depth            int
 		Function, Reason string
@@ -97,6 +113,18 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 	other := map[bool]string{true: "1", false: "0"}[job[0] == '0']
 	if r := execute(t, at("stop", other)...); r.code != exitFailed || !strings.Contains(r.stderr, "no job has an id that starts with") {
 		t.Errorf("a prefix of no job: %+v", r)
+	}
+}
+
+func TestATableRefinesAStateThatJSONKeeps(t *testing.T) {
+	t.Parallel()
+	tasks := []*mobulav1.TaskInfo{{State: mobulav1.TaskState_TASK_STATE_QUEUED, Infeasible: true}}
+	var table, inJSON strings.Builder
+	if err := errors.Join(writeTable(&table, taskColumns(), tasks), writeJSON(&inJSON, rowsOf(taskColumns(), tasks))); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(table.String(), " infeasible ") || !strings.Contains(inJSON.String(), `"state": "queued"`) {
+		t.Errorf("the task is printed as\n%s%s", &table, &inJSON)
 	}
 }
 

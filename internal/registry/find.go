@@ -45,16 +45,38 @@ func Find(ctx context.Context, address string) (Node, error) {
 	if dir, err := DefaultDir(); address == Auto && err == nil && listens(ctx, dir) {
 		return Node{Dir: dir}, nil
 	}
+	if address == Auto {
+		return only(withoutOtherJobs(runningNodes(ctx)))
+	}
+	return match(ctx, runningNodes(ctx), address)
+}
+
+// FindImplicit returns the node that a user means by giving no address: the default node, or else a node of "ray start". Unlike Auto, it
+// never means a node whose directory the user has chosen.
+func FindImplicit(ctx context.Context) (_ Node, found bool, _ error) {
+	if dir, err := DefaultDir(); err == nil && listens(ctx, dir) {
+		return Node{Dir: dir}, true, nil
+	}
+	starts := RayStarts()
+	nodes := slices.DeleteFunc(runningNodes(ctx), func(e *entry) bool {
+		return !slices.ContainsFunc(starts, func(s RayStart) bool { return !s.OtherJob && s.Dir == e.Dir })
+	})
+	if len(nodes) == 0 {
+		return Node{}, false, nil
+	}
+	node, err := only(nodes)
+	return node, err == nil, err
+}
+
+// runningNodes returns the user's nodes on this machine, the oldest first.
+func runningNodes(ctx context.Context) []*entry {
 	var nodes []*entry
 	for _, place := range places() {
 		running, _ := read(ctx, place)
 		nodes = append(nodes, running...)
 	}
 	slices.SortFunc(nodes, func(a, b *entry) int { return a.Started.Compare(b.Started) })
-	if address == Auto {
-		return only(withoutOtherJobs(nodes))
-	}
-	return match(ctx, nodes, address)
+	return nodes
 }
 
 // only returns the oldest node, if all nodes belong to its cluster.

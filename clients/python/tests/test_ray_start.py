@@ -56,6 +56,17 @@ class Machine:
             arguments = ("-c", f"import {module}; {module}.{function}()", *arguments)
         return subprocess.run(["python", *arguments], env=self._env | variables, cwd=self.home, capture_output=True, text=True, timeout=120)
 
+    def bash(self, script: str) -> str:
+        """Runs a script that may use the package's commands, and returns its output."""
+        for command, entry in self._scripts.items():
+            module, function = entry.split(":")
+            path = self.home / "venv" / "bin" / command
+            path.write_text(f'#!/bin/sh\nexec python -c "import {module}; {module}.{function}()" "$@"\n')
+            path.chmod(0o755)
+        done = subprocess.run(["bash", "-euo", "pipefail", "-c", script], env=self._env, cwd=self.home, capture_output=True, text=True, timeout=240)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
     def must(self, command: str, *arguments: str, **variables: str) -> str:
         done = self.run(command, *arguments, **variables)
         assert done.returncode == 0, done.stdout + done.stderr
@@ -119,6 +130,35 @@ def test_programs_of_a_slurm_job_use_the_node_of_that_job(machine: Machine) -> N
     assert machine.must("python", "-c", program.format("'auto'"), SLURM_JOB_ID="1") == "job 1\n"
     assert machine.must("python", "-c", program.format(""), SLURM_JOB_ID="2") == "job 2\n"
     assert machine.must("python", "-c", program.format("num_cpus=1, include_dashboard=False"), SLURM_JOB_ID="3") == os.uname().nodename + "\n"
+
+
+# The page's commands, with the flags that keep a node small and on free ports. Slurm's commands describe a job with one node.
+STAND_INS = f"""
+ray() {{
+    case "$*" in
+    "start --head") command ray "$@" --port=0 {" ".join(SMALL)} | tee banner ;;
+    start*) command ray "$@" {" ".join(SMALL)} ;;
+    symmetric-run*) command ray "$1" {" ".join(SMALL)} "${{@:2}}" ;;
+    *) command ray "$@" ;;
+    esac
+}}
+pip() {{ test "$1" = install -a -f "{PROJECT.parents[1]}/$2/pyproject.toml"; }}
+scontrol() {{ echo 127.0.0.2; }}
+srun() {{ SLURM_NODEID=0 "$@"; }}
+SLURM_JOB_NODELIST=here SLURM_JOB_NUM_NODES=1
+"""
+
+
+def test_the_commands_of_the_manual_work(machine: Machine, binary: str) -> None:
+    blocks = re.findall(r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "ray-start.md").read_text(), re.DOTALL)
+    script = "".join(blocks).replace("…", "$(ray get-auth-token)").replace("$head:6379", "$head:0")
+    script = script.replace("10.0.0.1:6379", "$(sed -n \"s/.*--address='\\(.*\\)'.*/\\1/p\" banner)")
+    assert "6379" not in script
+    for name in ("script.py", "train.py"):
+        (machine.home / name).write_text("import ray\nray.init()\nprint(ray.get(ray.remote(lambda: 'nodes:').remote()), len(ray.nodes()))\n")
+    (machine.home / "venv" / "bin" / "mobula").symlink_to(binary)
+    output = machine.bash(STAND_INS + script)
+    assert re.findall(r"nodes: (\d)", output) == ["2", "1"] and "<lambda>" in output and "Stopped 2 nodes." in output
 
 
 def test_serve_is_the_command_of_the_group(machine: Machine) -> None:
