@@ -254,21 +254,27 @@ def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing:
     assert f"no job {job_id} is running" in cli.run("stop", job_id).stderr
 
 
+NO_ERROR = "the driver closed its session without an error"
+UNKNOWN = "the driver's exit status is not known, so it may have failed"
 FAILING_DRIVERS = {
     "mobula.init(); mobula.get(mobula.remote(lambda: 1 / 0).remote())": "the driver raised ZeroDivisionError: division by zero",
     "with mobula.init(): sys.exit(3)": "the driver exited with status 3",
     "mobula.init()\ntry: raise KeyError('\\udc80')\nfinally: mobula.shutdown()": "the driver raised KeyError: '\\udc80'",
-    "mobula.init()\ntry: 1 / 0\nexcept Exception as e: sys.last_value, sys.last_traceback = e, None\nsys.exit()": "the driver exited normally",
+    "mobula.init()\ntry: 1 / 0\nexcept Exception as e: sys.last_value, sys.last_traceback = e, None\nsys.exit()": NO_ERROR,
+    "def main(): mobula.init(); return 4\nsys.exit(main())": "the driver exited with status 4",
+    "mobula.init()\ntry: sys.exit(1)\nexcept SystemExit: pass\nraise SystemExit(0)": UNKNOWN,
 }
 
 
-@pytest.mark.parametrize(("program", "cause"), FAILING_DRIVERS.items(), ids=["uncaught", "exit", "finally", "handled"])
+@pytest.mark.parametrize(("program", "cause"), FAILING_DRIVERS.items(), ids=["uncaught", "exit", "finally", "handled", "sys.exit", "unknown"])
 def test_a_job_fails_with_the_exception_of_its_driver(cli: Commands, program: str, cause: str) -> None:
     env = {**os.environ, "MOBULA_ADDRESS": cli.head}
     with subprocess.Popen([sys.executable, "-c", f"import sys, mobula\n{program}"], env=env, stderr=subprocess.DEVNULL) as driver:
         driver.wait(120)
     [job] = eventually(lambda: [job for job in cli.json("list", "jobs")["jobs"] if job["pid"] == driver.pid and job["state"] != "running"])
     assert (job["state"], job["cause"]) == ("failed" if driver.returncode else "succeeded", cause)
+    [row] = [row.split() for row in cli.text("list", "jobs").splitlines() if row.startswith(job["job_id"])]
+    assert (row[1], job["exit_status_unknown"]) == (("exited", True) if cause == UNKNOWN else (job["state"], False))
 
 
 def test_a_generator_that_raises_after_its_first_result_counts_as_failed(cli: Commands) -> None:

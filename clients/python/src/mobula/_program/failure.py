@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 
+from mobula._program import exit_status
+
 _MESSAGE_MAX = 800
 
 _noted: list[str] = []
@@ -14,9 +16,16 @@ def note_uncaught(error: BaseException) -> None:
     _noted[:] = [_describe(error)]
 
 
-def current_failure() -> str:
-    """Describes the exception that this thread is handling, or else the one that has terminated the program. Returns "" if there is none."""
-    return _describe(sys.exception() or _uncaught()) or "".join(_noted)
+def current_failure() -> str | None:
+    """Describes the exception that this thread is handling, or else the one that has terminated the program.
+
+    Returns "" if there is none, and None if the program exits with a status that cannot be seen.
+    """
+    error = sys.exception() or _uncaught()
+    if error is not None or _noted:
+        return _describe(error) or "".join(_noted)
+    status = exit_status.current()
+    return None if status is None else _describe(SystemExit(status))
 
 
 def _uncaught() -> BaseException | None:

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+from mobula._program import exit_status
 from mobula._program.failure import current_failure
 from mobula._session.process import check_running, process, raise_file_limit
 
@@ -326,6 +327,7 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
     """Sets up tracing and process.info for a new session, and runs the hooks that wait for a session."""
     from mobula._program import cluster, dashboard
 
+    exit_status.watch_main_module()
     if "opentelemetry.trace" in sys.modules or any(name.startswith("OTEL_") for name in os.environ):
         from mobula._calls import tracing
 
@@ -364,6 +366,7 @@ def _exit_shutdown() -> None:
 
 
 atexit.register(_exit_shutdown)
+exit_status.watch_sys_exit()  # `sys.exit(main())` looks the function up before main calls init
 
 
 def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = False) -> None:
@@ -386,8 +389,8 @@ def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = Fa
     ending.join()
 
 
-def _end(failure: str = "") -> None:
-    """Closes the session of this process. If ``failure`` is not empty, the job fails with that text."""
+def _end(failure: str | None = "") -> None:
+    """Closes the session of this process. If ``failure`` is not empty, the job fails with that text. If it is None, the job may have failed."""
     with process.lock:
         s, node, printer = process.session, process.node, process.printer
         tracer, process.tracer = process.tracer, None
@@ -398,7 +401,7 @@ def _end(failure: str = "") -> None:
         if s is None:
             return
         try:
-            s.close(timeout=_LAST_OUTPUT_SECONDS, failure=failure)
+            s.close(timeout=_LAST_OUTPUT_SECONDS, failure=failure or "", exit_status_unknown=failure is None)
         finally:
             if node is not None:
                 node.stop()

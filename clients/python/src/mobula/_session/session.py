@@ -354,12 +354,12 @@ class Session(Connection):
         self.post(frames.KILL_ACTOR, session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart).SerializeToString())
 
     # --- the end ----------------------------------------------------------------------------------------------------------------
-    def close(self, reason: str = "closed by the program", timeout: float = 2.0, *, failure: str = "") -> None:
+    def close(self, reason: str = "closed by the program", timeout: float = 2.0, *, failure: str = "", exit_status_unknown: bool = False) -> None:
         """Closes the session gracefully. Pending results resolve to SESSION_CLOSED. A second call does nothing.
 
-        If ``failure`` is not empty, the driver's job fails with that text.
+        If ``failure`` is not empty, the driver's job fails with that text. ``exit_status_unknown`` says that the job may have failed.
         """
-        goodbye = session_pb2.Goodbye(reason=reason)
+        goodbye = session_pb2.Goodbye(reason=reason, exit_status_unknown=exit_status_unknown)
         if failure:
             goodbye.error.kind, goodbye.error.message = value_pb2.ERROR_KIND_SESSION_CLOSED, failure
         with self._lock:
