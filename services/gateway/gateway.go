@@ -21,8 +21,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coder/websocket"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
@@ -141,7 +139,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, refused.message, refused.status)
 		return
 	}
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // The port has checked the origin.
+	ws, err := link.Accept(w, r)
 	if err != nil {
 		return // Accept has answered.
 	}

@@ -42,16 +42,20 @@ func (m *machine) open(ctx context.Context, remote *mobulav1.Hello) (*wire.Conn,
 	if err != nil {
 		return nil, err
 	}
+	var program *os.File
+	if hello.GetHasExecutable() {
+		if program, err = m.openProgram(remote.GetExecutableHash()); err != nil {
+			return nil, err
+		}
+	}
 	socket, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(m.nodeDir, "node.sock"))
 	if err != nil {
+		_ = program.Close() // It may be nil, and was only read.
 		return nil, err
 	}
 	node := wire.NewConn(socket, 0)
-	if hello.GetHasExecutable() {
-		var program *os.File
-		if program, err = m.openProgram(remote.GetExecutableHash()); err == nil {
-			err = node.SendFile(mobulav1.FrameKind_FRAME_KIND_HELLO, hello, program)
-		}
+	if program != nil {
+		err = node.SendFile(mobulav1.FrameKind_FRAME_KIND_HELLO, hello, program)
 	} else {
 		err = node.Send(mobulav1.FrameKind_FRAME_KIND_HELLO, hello)
 	}

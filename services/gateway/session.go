@@ -47,6 +47,7 @@ func newSession(cfg Config, m *machine, tokenID string, log *slog.Logger) *sessi
 	s.grace = time.AfterFunc(cfg.Grace, func() {
 		l.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "", "the driver was disconnected for more than %v, so the node has stopped its job", cfg.Grace))
 	})
+	s.grace.Stop() // The caller connects at once.
 	return s
 }
 
@@ -123,7 +124,7 @@ func (s *session) Frame(kind mobulav1.FrameKind, payload []byte) error {
 // Flush implements link.Receiver.
 func (s *session) Flush() {
 	if s.node != nil {
-		_ = s.node.Flush() // readNode reports a failure.
+		s.node.TryFlush()
 	}
 }
 
@@ -158,6 +159,7 @@ func (s *session) onHello(payload []byte) error {
 		return nil
 	}
 	s.node = node
+	context.AfterFunc(s.link.Context(), func() { node.Fail(wire.ErrClosed) }) // It interrupts the Flush in onEnd.
 	s.reading.Go(func() { s.readNode(node) })
 	return nil
 }
@@ -168,7 +170,7 @@ func (s *session) onEnd() {
 		s.link.SendNow(link.KindEnd, nil)
 		return
 	}
-	s.Flush()
+	_ = s.node.Flush() // readNode reports a failure.
 	if socket, ok := s.node.NetConn().(*net.UnixConn); ok {
 		_ = socket.CloseWrite() // It fails only if the session has closed already.
 	}

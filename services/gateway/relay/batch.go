@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/coder/websocket"
+
+	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 )
 
 // The WebSocket library masks a client's message in a buffer of 4 KiB, and writes that buffer each time it is full. The types in this file
@@ -39,6 +41,9 @@ type batch struct {
 	holding bool
 	held    []byte
 }
+
+// Read implements io.Reader.
+func (b *batch) Read(p []byte) (int, error) { return link.ReadUntilHangUp(b.ReadWriteCloser, p) }
 
 // Write implements io.Writer.
 func (b *batch) Write(p []byte) (int, error) {

@@ -147,7 +147,7 @@ func (r *Relay) reconnect(o *outage) link.Socket {
 			r.driver.warn("the connection to %s is back after %v", r.info.URL, down.Round(time.Second))
 		case err != nil && down > warnAfter && !o.warned:
 			o.warned = true
-			r.driver.warn("the connection to %s is down (%v); the job continues if it is back within %v", r.info.URL, o.cause, grace)
+			r.driver.warn("the connection to %s is down (%v); the job continues if it is back within %v", r.info.URL, err, grace)
 		}
 		if err == nil {
 			return ws // If the link has closed, Run tells the gateway.

@@ -76,7 +76,7 @@ type Receiver interface {
 	Flush()
 }
 
-// Socket is the part of a websocket.Conn that a link uses.
+// Socket is the part of a websocket.Conn that a link uses. See ErrHungUp for what the connection beneath it must do.
 type Socket interface {
 	Reader(ctx context.Context) (websocket.MessageType, io.Reader, error)
 	Write(ctx context.Context, kind websocket.MessageType, p []byte) error
@@ -287,7 +287,7 @@ func (l *Link) read(ws Socket, to Receiver, stop func(error)) error {
 			message = message[:len(message)+n]
 			silence.Reset(silenceMax)
 		}
-		if r == nil || err != io.EOF { //nolint:errorlint // A wrapped EOF means that the connection has ended inside the message.
+		if r == nil || !errors.Is(err, io.EOF) {
 			return err
 		}
 		silence.Stop()
