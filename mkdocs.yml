@@ -117,6 +117,7 @@ nav:
       - operations.md
       - ray-start.md
       - jobs.md
+      - remote-drivers.md
       - dashboard.md
       - tracing.md
   - Libraries:

@@ -50,8 +50,8 @@ def test_init_finds_the_node_by_host_and_port_or_auto(binary: str, monkeypatch: 
                 assert mobula.cluster_resources()["mark"] == 1
         with pytest.raises(ConnectionError, match=rf"(?s)no Mobula node runs at 127.0.0.1:1: .*mobula join 127.0.0.1:1.*cluster at {address}"):
             mobula.init("127.0.0.1:1")
-        with pytest.raises(ConnectionError, match="no remote client for ray://"):
-            mobula.init(f"ray://{address}")
+        with pytest.raises(ConnectionError, match="http://"):
+            mobula.init(f"http://{address}")
 
 
 def test_workers_inherit_the_environment_of_their_node_and_the_job_wins(binary: str) -> None:

@@ -369,9 +369,9 @@ def node_names() -> tuple[str, str]:
 
 def machine_names() -> set[str]:
     """Returns all resources that a program may use for this node: those of `node_names`, and that of the machine's default address."""
-    from mobula._session.address import default_address
+    from mobula._session.address import default_address, gateway_host
 
-    return {*node_names(), f"node:{default_address()}"}
+    return set(node_names()) if gateway_host() else {*node_names(), f"node:{default_address()}"}
 
 
 HEAD = "node:__internal_head__"

@@ -44,6 +44,17 @@ def address(directory: str) -> str:
     return str(_access(directory).get("url", "")).removeprefix("http://")
 
 
+def remote_address(gateway: str, url: str) -> str:
+    """Returns what `address` does, for a remote driver that has reached a URL. The port of ``ray://`` has no dashboard."""
+    return "" if gateway.startswith("ray://") else url.removeprefix("http://")
+
+
+def announce_remote(address: str) -> None:
+    """Prints where the dashboard of a remote cluster is."""
+    where = f"is at {address}" if address else "is on its HTTP port"
+    print(f"The cluster's dashboard {where}. To log in, run `mobula dashboard` on its head.", file=sys.stderr, flush=True)
+
+
 def announce(directory: str, *, owned: bool) -> None:
     """Prints how to log in. ``owned`` says whether this program has started the node."""
     access = _access(directory)

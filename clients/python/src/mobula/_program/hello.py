@@ -5,11 +5,14 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from mobula._program.relay import Relay
 
 
-def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) -> Any:
-    """Returns the first message of a session, but for the secret and what belongs to the environment of the job."""
+def make_remote_hello(namespace: str | None, logs: bool) -> Any:
+    """Returns the first message of a session, with nothing that is valid only on this machine. Of the environment, it has only Mobula's settings."""
     from mobula._gen import session_pb2
     from mobula._version import __version__
     from mobula._worker import preload
@@ -20,17 +23,24 @@ def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) ->
         program=(sys.argv[0] if sys.argv else "") or "python",
         namespace=namespace or "",
         wants_logs=logs,
-        worker_args=[sys.executable],
     )
+    hello.worker_env.update({name: os.environ[name] for name in _SETTINGS if name in os.environ})
+    hello.worker_env[preload.VARIABLE] = preload.used()
+    hello.worker_env.update(preload.for_libraries())
+    return hello
+
+
+def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) -> Any:
+    """Returns the first message of a session, but for the secret and what belongs to the environment of the job."""
+    hello = make_remote_hello(namespace, logs)
+    hello.worker_args.append(sys.executable)
     try:
         hello.working_dir = os.getcwd()
     except OSError:  # it was removed: workers start in the node's directory
         pass
     for name, value in os.environ.items():  # workers of a node of its own are this program's; those of another node have that node's environment
         if name.startswith(("OTEL_", "PYTHON")) or name in _PASSED_ON or (whole_environment and _is_ordinary(name, value)):
-            hello.worker_env[name] = value
-    hello.worker_env[preload.VARIABLE] = preload.used()
-    hello.worker_env.update(preload.for_libraries())
+            hello.worker_env.setdefault(name, value)
     hello.worker_env["MOBULA_DRIVER_PATH"] = os.pathsep.join(_import_path())
     home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     if os.path.basename(home) not in ("site-packages", "dist-packages"):  # workers must find this package before they know that path
@@ -54,10 +64,10 @@ def _is_ordinary(name: str, value: str) -> bool:
     return True
 
 
-_PASSED_ON = (
-    "MOBULA_CACHE_DIR", "MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES",
-    "VIRTUAL_ENV",
-)  # fmt: skip
+_SETTINGS = ("MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES")
+"""The variables that the workers of every driver get."""
+_PASSED_ON = ("MOBULA_CACHE_DIR", "VIRTUAL_ENV")
+"""The variables that workers also get from a driver on their node's machine."""
 
 
 def _import_path() -> list[str]:
@@ -79,7 +89,7 @@ def check_environment(runtime_env: Mapping[str, Any] | None) -> dict[str, Any]:
     return _runtime_env.check_job(runtime_env)
 
 
-def add_environment(hello: Any, environment: dict[str, Any], directory: str) -> dict[str, Any]:
+def add_environment(hello: Any, environment: dict[str, Any], directory: str, relay: Relay | None = None) -> dict[str, Any]:
     """Writes the environment of the job into its Hello and returns it as tasks inherit it."""
     if not environment:
         return {}
@@ -88,6 +98,8 @@ def add_environment(hello: Any, environment: dict[str, Any], directory: str) -> 
     from mobula import _runtime_env
 
     environment = _runtime_env.resolve(environment, directory)
+    if relay is not None:
+        environment = relay.send_snapshots(environment)
     text = _runtime_env.encode(environment)
     hello.worker_env[_runtime_env.VARIABLE] = text
     return json.loads(text)  # type: ignore[no-any-return]

@@ -18,7 +18,10 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from mobula._program.node import NodeProcess
+    from mobula._program.relay import Relay
     from mobula._session.session import Session
+
+    _Opened = tuple[Session, NodeProcess | Relay | None, dict[str, Any]]  # the session, the process that stops with it, and its runtime environment
 
 # Options of ray.init that have no effect in Mobula. They are accepted so that Ray programs run unchanged.
 _HARMLESS = frozenset({
@@ -97,6 +100,7 @@ def init(
         address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a cluster's head joins this
             machine's node of that cluster. ``"auto"`` joins the node of the only cluster on this machine. ``"local"`` starts a new node. The default
             is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has started, and otherwise a new node.
+            ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a machine that is not a node.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
         num_gpus: the GPUs of a new node.
         resources: the custom resources of a new node, as quantities by name.
@@ -123,8 +127,8 @@ def init(
 
     Raises:
         RuntimeError: a session is already open, or an option is unknown.
-        ConnectionError: there is no node to join.
-        ValueError: resources or history_dir are given for a node that is already running.
+        ConnectionError: there is no node to join, or a remote cluster refuses the token or this version of Python.
+        ValueError: resources or history_dir are given for a node that is already running, or any setting of a node is given for a remote cluster.
         StaleStubsError: an imported generated package does not match its program or module.
     """
     process.forked = False  # a forked child may open its own session
@@ -139,7 +143,7 @@ def init(
     if not os.path.isabs(_temp_dir or "/"):
         raise ValueError("temp_dir must be absolute path or None.")
     from mobula._calls.handle import check_namespace
-    from mobula._program import dashboard
+    from mobula._program import dashboard, remote
     from mobula._program.settings import quantities, spilling
 
     if namespace is None:
@@ -158,7 +162,15 @@ def init(
         if process.session is not None:
             _end()
         settings = quantities(num_cpus, num_gpus, resources, object_store_memory, _memory)
-        directory = _find(address)
+        address = remote.chosen_address(address)
+        if address is not None and remote.is_remote(address):
+            of_node = {
+                "num_cpus": num_cpus, "num_gpus": num_gpus, "resources": resources, "labels": labels, "object_store_memory": object_store_memory,
+                "object_spilling_directory": object_spilling_directory, "dashboard_host": dashboard_host, "dashboard_port": dashboard_port,
+                "history_dir": history_dir, "_memory": _memory, "_temp_dir": _temp_dir, "_system_config": _system_config,
+            }  # fmt: skip
+            remote.refuse_node_options(address, of_node | options)
+        directory = address if remote.is_remote(address) else _find(address)
         wants_dashboard = dashboard.is_wanted(include_dashboard, dashboard_host, dashboard_port)
         if directory is not None and history_dir is not None:
             raise ValueError("history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`.")
@@ -174,7 +186,9 @@ def init(
         config = getattr(options.get("job_config"), "runtime_env", None)
         hook, logging_config = options.get("_tracing_startup_hook"), options.get("logging_config")
         context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
-        if wants_dashboard:
+        if wants_dashboard and remote.is_remote(address):
+            dashboard.announce_remote(context.dashboard_url)
+        elif wants_dashboard:
             dashboard.announce(context["session_dir"], owned=directory is None)
         return context
 
@@ -199,10 +213,9 @@ def default_directory() -> str:
 
 def _find(address: str | None) -> str | None:
     """Returns the directory of the node to join, or None if a node must be started. Raises ConnectionError if the requested node is not found."""
-    from mobula._program import lookup
+    from mobula._program import lookup, remote
 
-    if address in (None, "auto"):
-        address = os.environ.get("MOBULA_ADDRESS") or os.environ.get("RAY_ADDRESS") or address
+    address = remote.chosen_address(address)
     if address == "local":
         return None
     if address in (None, "auto"):
@@ -251,15 +264,16 @@ def _open(
     tracing_hook: str | None,
     logging_config: Any,
 ) -> Context:
-    from mobula._program import submission
-    from mobula._program.hello import add_environment, check_environment, make_hello
+    """Opens the session. ``directory`` is that of a running node, a remote address, or None for a new node."""
+    from mobula._program import remote, submission
+    from mobula._program.hello import check_environment, make_hello, make_remote_hello
     from mobula._program.logs import Printer
-    from mobula._session.session import Session
     from mobula._session.shared_types import Refused, SessionLost
 
     raise_file_limit()
     environment = check_environment(submission.merge_environment(runtime_env))
-    hello = make_hello(namespace, logs, whole_environment=directory is None)
+    gateway = directory if remote.is_remote(directory) else None
+    hello = make_remote_hello(namespace, logs) if gateway else make_hello(namespace, logs, whole_environment=directory is None)
     if tracing_hook:
         from mobula._calls import tracing
 
@@ -273,20 +287,15 @@ def _open(
     if directory is not None and settings:
         raise ValueError("When connecting to an existing cluster, num_cpus, num_gpus, resources and object_store_memory must not be provided.")
     printer = Printer()
-    connection, node = _start(settings) if directory is None else (_join(directory, hello), None)
+    quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
+    handlers = {"notice": printer.notice, "unhandled": None if quiet else printer.unhandled}
     try:
-        hello.owns_node = node is not None
-        environment = add_environment(hello, environment, node.directory if node is not None else directory or "")
-        submission.adjust_hello(hello, environment)
-        quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
-        s = Session(connection, hello, notice=printer.notice, unhandled=None if quiet else printer.unhandled)
-    except BaseException as e:  # also after Ctrl-C, so that no node or connection is left behind
-        connection.close()
-        if node is not None:
-            node.stop()
-        if isinstance(e, (Refused, SessionLost)):
-            raise ConnectionError(f"the node refused the session: {e}") from e
-        raise
+        if gateway:
+            s, node, environment = _open_remote(gateway, hello, environment, handlers)
+        else:
+            s, node, environment = _open_local(directory, settings, hello, environment, handlers)
+    except (Refused, SessionLost) as e:
+        raise ConnectionError(f"{gateway or 'the node'} refused the session: {e}") from e
     process.session, process.node, process.printer = s, node, printer
     try:
         if node is None:
@@ -296,6 +305,40 @@ def _open(
         _end()
         raise
     return Context(process.info)
+
+
+def _open_local(directory: str | None, settings: dict[str, object], hello: Any, environment: dict[str, Any], handlers: dict[str, Any]) -> _Opened:
+    """Opens a session with a node on this machine, which it starts if there is no directory."""
+    from mobula._program import submission
+    from mobula._program.hello import add_environment
+    from mobula._session.session import Session
+
+    connection, node = _start(settings) if directory is None else (_join(directory, hello), None)
+    try:
+        hello.owns_node = node is not None
+        environment = add_environment(hello, environment, node.directory if node is not None else directory or "")
+        submission.adjust_hello(hello, environment)
+        return Session(connection, hello, **handlers), node, environment
+    except BaseException:  # also after Ctrl-C, so that no node or connection is left behind
+        connection.close()
+        if node is not None:
+            node.stop()
+        raise
+
+
+def _open_remote(address: str, hello: Any, environment: dict[str, Any], handlers: dict[str, Any]) -> _Opened:
+    """Opens a session with a node on another machine."""
+    from mobula._program.hello import add_environment
+    from mobula._program.relay import Relay
+    from mobula._session.remote import RemoteSession
+
+    relay = Relay(address)
+    try:
+        environment = add_environment(hello, environment, relay.directory, relay)
+        return RemoteSession(_join(relay.directory, hello), hello, relay.directory, address, **handlers), relay, environment
+    except BaseException:
+        relay.stop()
+        raise
 
 
 def _join(directory: str, hello: Any) -> socket.socket:
@@ -334,7 +377,7 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
         process.tracer = tracing.open_tracer("driver")
         if process.tracer is not None:
             process.tracer.set_process(s.node_id, s.job_id)
-    session_dir = directory or os.path.dirname(s.address.removeprefix("unix:"))
+    session_dir = directory if directory and not s.gateway else os.path.dirname(s.address.removeprefix("unix:"))
     process.info = {
         "address": directory or s.address,
         "gcs_address": directory or s.address,
@@ -342,7 +385,7 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
         "node_id": s.node_id.hex(),
         "namespace": s.namespace,
         "session_dir": session_dir,
-        "webui_url": dashboard.address(session_dir),
+        "webui_url": dashboard.remote_address(s.gateway, process.node.url) if s.gateway else dashboard.address(session_dir),
         "runtime_env": environment,
     }
     if "mobula.util.metrics" in sys.modules:

@@ -10,7 +10,7 @@ returns their outcomes. It handles only ids and encoded values. Higher layers co
 * `session` is the interface that other packages call.
 
 The session also has components with their own state: `registry`, `queries`, `failures`, `waits`, `payloads` with `store/`, and in a worker `work`
-with its `items`.
+with its `items`. `remote/` has the session of a driver on another machine.
 
 # Reading
 

@@ -13,11 +13,11 @@ def get_node_ip_address(address: str = _ANYWHERE) -> str:
     """Returns the address that this program's node advertises to its cluster.
 
     Without a cluster, or if ``address`` (host:port) is given, it returns the address from which this machine would reach ``address``. That is
-    127.0.0.1 if there is no route. Nothing is sent.
+    127.0.0.1 if there is no route. Nothing is sent. For a remote driver whose node is alone, it returns the host in the driver's address.
     """
     if address != _ANYWHERE:
         return route_source(host_of(address)) or "127.0.0.1"
-    return advertised_host() or default_address()
+    return advertised_host() or gateway_host() or default_address()
 
 
 def default_address() -> str:
@@ -28,6 +28,15 @@ def default_address() -> str:
 def advertised_host() -> str:
     """Returns the host at which other nodes reach this program's node. It is empty without a session, or if the node is alone."""
     return "" if process.session is None else host_of(process.session.network_address)
+
+
+def gateway_host() -> str:
+    """Returns the host to which a remote driver is connected. It is empty in any other process."""
+    if process.session is None or not process.session.gateway:
+        return ""
+    from urllib.parse import urlsplit
+
+    return urlsplit(process.session.gateway).hostname or ""
 
 
 def host_of(address: str) -> str:

@@ -92,6 +92,11 @@ class Connection(Objects):
 
     kick, lead_for_work = Core._kick, Core._lead_for_work  # for the components
 
+    @property
+    def peer(self) -> str:
+        """Names the other end of the session in messages."""
+        return f"the node manager (pid {self.node_pid})"
+
     # --- writing ----------------------------------------------------------------------------------------------------------------
     def post(self, kind: int, payload: bytes) -> None:
         """Queues a frame that no other state depends on, to be written soon. Does nothing if the session has ended."""
@@ -404,7 +409,7 @@ class Connection(Objects):
             else:
                 self._ended = error_value(
                     value_pb2.ERROR_KIND_NODE_LOST,
-                    f"the connection to the node manager (pid {self.node_pid}) ended: {reason}",
+                    f"the connection to {self.peer} ended: {reason}",
                     "the node's log says why it stopped; start a node and run the program again",
                     value_pb2.EXECUTION_MAY_HAVE_EXECUTED,
                 )

@@ -248,6 +248,10 @@ class Objects(Core):
         """Reports whether this process has the value of an object, or knows its location in shared memory."""
         return bool(self._values.get(object_id))
 
+    def encoded(self, object_id: bytes) -> bytes:
+        """Returns the encoded value of an object. It is empty if the value has not arrived."""
+        return self._values.get(object_id) or b""  # type: ignore[return-value]
+
     def hold(self, object_id: bytes) -> None:
         """Adds a hold for this process. Each live ref has one. Another hold must cover the object during this call."""
         held = False

@@ -13,14 +13,14 @@ from mobula._wire import frames
 from mobula._wire.conn import Conn
 from mobula._wire.frames import Broken, frame
 
-_HANDSHAKE_SECONDS = 60.0  # it allows for an overloaded machine
+HANDSHAKE_SECONDS = 60.0  # it allows for an overloaded machine
 
 
 def connect(path: str) -> socket.socket:
     """Connects to the node's Unix socket at path. Raises OSError."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        sock.settimeout(_HANDSHAKE_SECONDS)
+        sock.settimeout(HANDSHAKE_SECONDS)
         sock.connect(path)
     except BaseException:
         sock.close()
@@ -28,7 +28,7 @@ def connect(path: str) -> socket.socket:
     return sock
 
 
-def shake_hands(conn: Conn, hello: session_pb2.Hello) -> session_pb2.Welcome:
+def shake_hands(conn: Conn, hello: session_pb2.Hello, seconds: float = HANDSHAKE_SECONDS) -> session_pb2.Welcome:
     """Sends Hello and returns the node's Welcome. Raises Refused or ConnectionError."""
     hello.protocol_version = frames.PROTOCOL_VERSION
     hello.reads_files = True
@@ -37,12 +37,12 @@ def shake_hands(conn: Conn, hello: session_pb2.Hello) -> session_pb2.Welcome:
     hello.language_version = ".".join(map(str, sys.version_info[:3]))
     hello.result_credit_bytes = RESULT_WINDOW
     conn.out.append(frame(frames.HELLO, hello.SerializeToString()))
-    deadline = time.monotonic() + _HANDSHAKE_SECONDS
+    deadline = time.monotonic() + seconds
     try:
         conn.flush()
         while (got := conn.next_frame()) is None:
             if not conn.receive(max(0.001, deadline - time.monotonic())) and time.monotonic() > deadline:
-                raise ConnectionError(f"the node did not answer within {_HANDSHAKE_SECONDS:g} s")
+                raise ConnectionError(f"the node did not answer within {seconds:g} s")
     except Broken as e:
         raise ConnectionError("the node closed the connection instead of opening a session") from e
     kind, payload = got

@@ -13,6 +13,7 @@ from mobula._wire.hot import split_ids
 
 if TYPE_CHECKING:
     from mobula._session.connection import Connection
+    from mobula._session.remote.store import RemoteStore
     from mobula._session.store import Store
 
 _INLINE_MAX = 100 << 10
@@ -30,7 +31,7 @@ class Payloads:
     def __init__(self, connection: Connection, inline_bytes: int) -> None:
         self._connection = connection
         self.inline_max = min(_INLINE_MAX, inline_bytes or _INLINE_MAX)
-        self.store: Store | None = None
+        self.store: Store | RemoteStore | None = None
         self._making = Lock()  # guards setting store; take no other lock under it, because frame handlers hold the connection's lock
         for kind in (frames.SEGMENT, frames.GRANT, frames.FREED, frames.SEGMENT_GONE, frames.COLLECT):
             connection.handlers[kind] = partial(self._on_frame, kind)
@@ -54,7 +55,7 @@ class Payloads:
         if self.store is not None:
             self.store.discard(encoded)
 
-    def shared(self) -> Store:
+    def shared(self) -> Store | RemoteStore:
         """Returns the session's client of the object store."""
         if self.store is None:
             from mobula._session.store import Store

@@ -31,7 +31,7 @@ class Process:
         self.open: Callable[[], None]  # opens the session when there is none; `_program.init` sets it
         self.on_open: list[Callable[[], None]] = []  # called whenever a driver has opened a session
         self.info: dict[str, Any] = {}  # the address_info that init returned
-        self.node: Any = None  # the embedded node, when this driver started one
+        self.node: Any = None  # the embedded node or the relay, when this driver started one
         self.printer: Printer | None = None  # prints worker output
         self.kept: dict[bytes, object] = {}  # refs and handles that user code pickled itself, by id; kept until the session ends
         self.forked = False  # the parent had a session at the fork, and this process has not opened its own

@@ -51,7 +51,7 @@ class Queries:
             with connection.lock:
                 reply = self._open.pop(number, reply)
         if isinstance(reply, Waiter):
-            raise GetTimeout(f"the node manager (pid {connection.node_pid}) {stopped(connection.node_pid) or f'did not answer within {timeout} s'}")
+            raise GetTimeout(f"{connection.peer} {stopped(connection.node_pid) or f'did not answer within {timeout} s'}")
         return reply
 
     def tell(self, query: session_pb2.Query) -> bool:

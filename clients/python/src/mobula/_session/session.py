@@ -13,7 +13,7 @@ from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.connection import Connection
-from mobula._session.opening import shake_hands
+from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
 from mobula._session.shared_types import (
     FORMAT_ERROR,
     INDEX_0,
@@ -61,7 +61,11 @@ class Session(Connection):
         queries: the pending queries.
         waits: the state of `mobula.wait`.
         work: the tasks of a worker.
+        gateway: the address to which a remote driver is connected. It is empty if the node is on this machine.
     """
+
+    gateway = ""
+    _handshake_seconds = HANDSHAKE_SECONDS
 
     def __init__(
         self,
@@ -87,7 +91,7 @@ class Session(Connection):
         lock = Lock()
         conn = Conn(sock, lock)
         try:
-            welcome = shake_hands(conn, hello)
+            welcome = shake_hands(conn, hello, self._handshake_seconds)
         except BaseException:
             conn.close()
             raise

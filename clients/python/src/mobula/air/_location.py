@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
 
+from mobula._program.remote import gateway, shares_directory
 from mobula.air._storage import StrPath, local_path, writable_directory, write_whole
 
 _COPY_THREADS = 8
@@ -215,7 +216,11 @@ class LocalLocation(Location):
         os.makedirs(self.path, exist_ok=True)
 
     def make_writable(self) -> None:
-        writable_directory(self.path)
+        if not shares_directory(writable_directory(self.path)):
+            raise OSError(
+                f"the cluster at {gateway()} does not share {self.path} with this machine, so workers could not store their results there: "
+                "set storage_path to a URI such as s3://bucket/folder, or to a directory that this machine and all nodes mount at the same path"
+            )
 
     def delete(self) -> None:
         if self.is_dir():

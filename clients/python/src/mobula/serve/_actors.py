@@ -33,7 +33,8 @@ LAUNCHER, PROXY, REPLICA = "SERVE_LAUNCHER::", "SERVE_PROXY::", "SERVE_REPLICA::
 def find(name: str, s: Session | None = None, timeout_s: float = 60) -> ActorHandle[Any] | None:
     """Returns the live actor with a name, or None. Unlike ``get_actor``, it never opens a new session if it is given one."""
     s = s or session()
-    reply = s.queries.ask(session_pb2.Query(get_actor=session_pb2.GetActor(name=name, namespace=NAMESPACE)), timeout=timeout_s)
+    query = session_pb2.Query(get_actor=session_pb2.GetActor(name=name, namespace=NAMESPACE))
+    reply = s.queries.ask(query, timeout=None if s.gateway else timeout_s)
     if reply.HasField("error"):
         if reply.error.kind in (value_pb2.ERROR_KIND_NOT_FOUND, value_pb2.ERROR_KIND_ACTOR_DIED):
             return None

@@ -16,6 +16,7 @@ from typing import Any
 import mobula
 from mobula import ActorHandle, ObjectRef
 from mobula._program.node import find_binary
+from mobula._program.remote import gateway
 from mobula.exceptions import RayActorError, RayTaskError
 from mobula.serve import _actors, _local, _router, _store
 from mobula.serve._context import ReplicaContext
@@ -88,7 +89,8 @@ def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, 
     if _actors.find_controller() is None:  # That opens the session if necessary.
         create_controller()
     node = mobula.get_runtime_context().get_node_id()
-    settings = Settings(http or HTTPOptions(), logging_config, os.path.abspath(find_binary()), node, detached)
+    binary = "" if gateway() else os.path.abspath(find_binary())  # Without a path, each proxy finds the program on its own machine.
+    settings = Settings(http or HTTPOptions(), logging_config, binary, node, detached)
     try:
         started = None
         while started is None:

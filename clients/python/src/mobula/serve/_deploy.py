@@ -11,7 +11,7 @@ from typing import Any
 
 import mobula
 from mobula import _runtime_env
-from mobula._session.process import process
+from mobula._program.remote import resolve_environment
 from mobula.exceptions import RayError, RayTaskError
 from mobula.serve import _actors, _api
 from mobula.serve._manifest import ApplicationEntry, Manifest, as_json, parse_manifest
@@ -69,7 +69,7 @@ def _with_snapshots(entry: ApplicationEntry, path: str | None) -> ApplicationEnt
         environment = _runtime_env.check_job(entry.runtime_env)
         if path is not None and os.path.isdir(directory := environment.get("working_dir", "")):
             environment["excludes"] = [*environment.get("excludes", ()), "/" + glob.escape(os.path.relpath(path, directory))]
-        return dataclasses.replace(entry, runtime_env=_runtime_env.resolve(environment, process.info["session_dir"]))
+        return dataclasses.replace(entry, runtime_env=resolve_environment(environment))
     except (TypeError, ValueError, RayError) as e:
         raise DeployError(f"the runtime_env of application {entry.name!r}: {e}") from None
 

@@ -32,7 +32,8 @@ _VALUE_BYTES_MAX = 16 << 20
 
 def _ask(op: Any, key: str, value: bytes = b"", version: int = 0, s: Session | None = None) -> list[session_pb2.KeyValueEntry]:
     request = session_pb2.KeyValue(op=op, namespace=_NAMESPACE, key=key, value=value, version=version)
-    reply = (s or session()).queries.ask(session_pb2.Query(key_value=request), timeout=_TIMEOUT_S)
+    s = s or session()
+    reply = s.queries.ask(session_pb2.Query(key_value=request), timeout=None if s.gateway else _TIMEOUT_S)
     if reply.HasField("error") and not (op == session_pb2.KeyValue.OP_DELETE and reply.error.kind == value_pb2.ERROR_KIND_NOT_FOUND):
         raise RayServeException(f"Serve cannot use its key {key!r} in the control plane: {errors.from_error_value(reply.error)}")
     return list(reply.entries)

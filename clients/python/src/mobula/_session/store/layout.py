@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from struct import Struct
 
-from mobula._session.shared_types import PackedValue
+from mobula._session.shared_types import REFS_MAX, Buffer, PackedValue
 from mobula._session.store.memory import copy
 from mobula._wire.frames import ProtocolError
 from mobula._wire.hot import split_ids
@@ -12,6 +12,12 @@ from mobula._wire.hot import split_ids
 _MAGIC = b"MOBULAV\x01"
 _HEAD = Struct("<8sQQII32x")
 _HEAD_SIZE = 64
+
+
+def check_refs(packed: PackedValue) -> None:
+    """Raises ValueError if a value has more refs than fit in a frame."""
+    if len(packed.refs) > REFS_MAX:
+        raise ValueError(f"a value with {len(packed.refs):,} refs cannot be sent; the limit is {REFS_MAX:,}: put parts, and pass their refs")
 
 
 def stored_size(packed: PackedValue) -> int:
@@ -35,6 +41,18 @@ def write_stored(packed: PackedValue, memory: memoryview, address: int) -> None:
         memory[at:start] = bytes(start - at)
         copy(memory[start:], address + start, buffer)
         at = start + len(buffer)
+
+
+def stored_parts(packed: PackedValue) -> list[Buffer]:
+    """Returns the bytes that `write_stored` writes, as parts for a stream. The metadata and the buffers are not copied."""
+    head = _HEAD.pack(_MAGIC, stored_size(packed), len(packed.meta), len(packed.buffers), len(packed.refs))
+    head += b"".join(len(buffer).to_bytes(8, "little") for buffer in packed.buffers) + b"".join(packed.refs)
+    parts: list[Buffer] = [head, packed.meta]
+    at = len(head) + len(packed.meta)
+    for buffer in packed.buffers:
+        parts += (bytes(-at % 64), buffer)
+        at += -at % 64 + len(buffer)
+    return parts
 
 
 def read_stored(memory: memoryview) -> tuple[memoryview, list[memoryview], list[bytes]]:

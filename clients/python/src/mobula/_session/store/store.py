@@ -11,8 +11,8 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.shared_types import REFS_MAX, Moved, PackedValue, Stored, StoreFull, Waiter
-from mobula._session.store.layout import read_stored, stored_size, write_stored
+from mobula._session.shared_types import Moved, PackedValue, Stored, StoreFull, Waiter
+from mobula._session.store.layout import check_refs, read_stored, stored_size, write_stored
 from mobula._session.store.memory import Mapping, View, view_of
 from mobula._session.store.segment import WritableSegment, check
 from mobula._wire import frames, tags
@@ -70,7 +70,7 @@ class Store:
                     raise Moved  # it was just unpinned
                 self._readers_of(oid).append(weakref.ref(opening))
             mapping = self._mapping_of(oid, block)
-        hold = self._hold(oid) if held else _Pin(session, oid) if handle is None else None
+        hold = self._hold(oid) if held else Pin(session, oid) if handle is None else None
         memory, view = view_of(mapping, block.offset, block.size, hold)
         if held:
             self._readers[oid].append(weakref.ref(view()))  # refers to the array, because the view object would keep the hold
@@ -138,8 +138,7 @@ class Store:
             SessionLost: the session has ended.
             ValueError: the value has more refs than fit in a frame.
         """
-        if len(packed.refs) > REFS_MAX:
-            raise ValueError(f"a value with {len(packed.refs):,} refs cannot be sent; the limit is {REFS_MAX:,}: put parts, and pass their refs")
+        check_refs(packed)
         size = stored_size(packed)
         self._session.flush()  # sends pending releases
         self._session.read_ready()  # learns which blocks were freed, because reused memory is faster than new memory
@@ -377,7 +376,7 @@ class _Claim:
         self.place: tuple[WritableSegment, int] | None = None
 
 
-class _Pin:
+class Pin:
     """Pins an object for which this process has a view but no hold."""
 
     __slots__ = ("_oid", "_session")

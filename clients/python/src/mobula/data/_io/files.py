@@ -15,7 +15,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Source
-from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Paths, find, has_extension
+from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Paths, check_shared, find, has_extension
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
 
@@ -107,6 +107,7 @@ class Files:
         if not self.found:
             wanted = f" that end in {', '.join(extensions)} (file_extensions=None reads all)" if extensions else ""
             raise ValueError(f"there are no files to read in {paths}{wanted}")
+        check_shared(self.found)
         self._partitioning = options.get("partitioning", Partitioning() if hive else None)
         self._include_paths = options.get("include_paths", False)
         self.stream_args = options.get("arrow_open_stream_args") or {}

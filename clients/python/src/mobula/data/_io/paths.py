@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from urllib.parse import unquote
 
+from mobula._program.remote import first_unshared, gateway
+
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
 
@@ -17,6 +19,7 @@ Paths: TypeAlias = Path | Sequence[Path]
 
 NULL_FOLDER = "__HIVE_DEFAULT_PARTITION__"
 COMPRESSIONS = {"gzip": ".gz", "bz2": ".bz2", "zstd": ".zst", "lz4": ".lz4", "brotli": ".br"}
+_SHARE = "A remote driver lists the files, and the nodes read them: use a URI, or a folder that this machine and all nodes mount at the same path"
 
 
 class File(NamedTuple):
@@ -77,8 +80,15 @@ def find(paths: Paths, filesystem: FileSystem | None, extensions: Sequence[str] 
         elif system.type_name == "local" and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
             files += {file.path: file for file in find(matches, system, extensions, ignore_missing)}.values()
         elif not ignore_missing:
-            raise FileNotFoundError(f"there is no file or folder {path}")
+            where = f" on this machine. {_SHARE}" if system.type_name == "local" and gateway() else ""
+            raise FileNotFoundError(f"there is no file or folder {path}{where}")
     return files
+
+
+def check_shared(files: Sequence[File]) -> None:
+    """Raises FileNotFoundError if a remote driver has found a local file that its node does not have."""
+    if path := first_unshared([file.path for file in files if file.filesystem.type_name == "local"]):
+        raise FileNotFoundError(f"the cluster at {gateway()} does not have this machine's file {path}. {_SHARE}")
 
 
 def _is_hidden(name: str) -> bool:

@@ -1,7 +1,6 @@
 """Ray's ``ray._private.ray_client_microbenchmark``: the lines of a client that is not on the cluster.
 
-Ray Client is a proxy for drivers elsewhere (``ray://``). Mobula has none: a driver speaks the same protocol wherever it is, so there is
-nothing to measure that the other lines do not.
+A remote driver of Mobula is the same client as any other driver. To measure one, run the other lines with a remote address in RAY_ADDRESS.
 """
 
 from __future__ import annotations
@@ -13,5 +12,5 @@ __all__ = ["main"]
 
 def main(results: list[Any] | None = None) -> list[Any]:
     """Adds nothing to results, and says why."""
-    print("client: no lines: Mobula has no Ray Client, and its drivers are measured above")
+    print("client: no lines: a remote driver is the same client, which is measured above")
     return results or []

@@ -42,7 +42,7 @@ __all__ = [
 
 
 def client_test_enabled() -> bool:
-    """Reports whether tests run through Ray Client, which Mobula does not have."""
+    """Reports whether tests run through Ray Client's separate API, which Mobula does not have."""
     return False
 
 

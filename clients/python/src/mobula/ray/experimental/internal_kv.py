@@ -9,7 +9,7 @@ from typing import Any
 
 import mobula
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.ask import ask
+from mobula._session.ask import ask, usual_timeout
 from mobula._values import errors
 
 __all__ = [
@@ -69,7 +69,7 @@ def _ask(op: Any, key: str | bytes, namespace: str | bytes | None, value: bytes 
     """Returns the entries of the answer; none where a key that had to be absent is there, or the other way round."""
     request = session_pb2.KeyValue(op=op, namespace=_NAMESPACE + _text(namespace or b""), key=_text(key), value=value)
     try:
-        return list(ask(key_value=request, timeout=_TIMEOUT_S, refused=_refused).entries)
+        return list(ask(key_value=request, timeout=usual_timeout(_TIMEOUT_S), refused=_refused).entries)
     except LookupError:
         return []
 

@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import mobula
+from mobula._session.process import session
 from mobula.util import get_node_ip_address
 from mobula.util.collective._group import Group
 from mobula.util.collective._zerocopy import ZeroCopySender
@@ -167,10 +168,12 @@ class Connector:
     def _connect(self) -> Ring | None:
         """Connects all ranks, or none of them."""
         group = self._group
-        address = get_node_ip_address()
+        address = "" if session().gateway else get_node_ip_address()
         nodes, addresses, encrypt = zip(*group.share((mobula.get_runtime_context().get_node_id(), address, group.encrypt)), strict=True)
         if len(set(nodes)) == 1:
             return None  # Shared memory is faster.
+        if not all(addresses):
+            return None  # No node can reach a remote driver.
         if len(set(addresses)) == 1:
             address = "127.0.0.1"
         elif any(encrypt):

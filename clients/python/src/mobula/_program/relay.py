@@ -1,0 +1,94 @@
+"""Starts the relay, through which a driver reaches a node on another machine."""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from mobula._program.node import StartError, find_binary
+from mobula.exceptions import RuntimeEnvSetupError
+
+if TYPE_CHECKING:
+    import subprocess
+
+_STOP_SECONDS = 2.0
+
+
+class Relay:
+    """A process of ``mobula relay``. It exits when the session has closed, or when this process exits.
+
+    Attributes:
+        address: the remote address, as the program gave it.
+        directory: the relay's directory, which a session joins like that of a node.
+        url: the HTTP port that the relay has reached.
+    """
+
+    def __init__(self, address: str) -> None:
+        """Connects to a cluster. Raises ConnectionError, or ValueError for a malformed address."""
+        import subprocess
+
+        self.address = address
+        try:
+            self._process: subprocess.Popen[bytes] = subprocess.Popen(
+                [find_binary(), "relay", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+            )
+        except (StartError, OSError) as e:
+            raise ConnectionError(f"connect to {address}: {e}") from e
+        try:
+            ready = self._await_ready()
+        except BaseException:
+            self._process.terminate()  # It has no session yet, so nothing is lost.
+            self.stop()
+            raise
+        self.directory: str = ready["dir"]
+        self.url: str = ready["url"]
+
+    def _await_ready(self) -> dict[str, Any]:
+        assert self._process.stdout is not None
+        line = self._process.stdout.readline()
+        if not line:
+            raise ConnectionError(f"connect to {self.address}: {find_binary()} has exited without an answer. It may be older than this package")
+        ready: dict[str, Any] = json.loads(line)
+        if error := ready.get("error"):
+            text = error["message"] + (f"\nHint: {error['hint']}." if error.get("hint") else "")
+            raise (ValueError if error["kind"] == "INVALID_ARGUMENT" else ConnectionError)(text)
+        return ready
+
+    def send_snapshots(self, environment: Mapping[str, Any]) -> dict[str, Any]:
+        """Uploads the snapshots of a resolved runtime environment, and returns it with their URIs on the node. Raises RuntimeEnvSetupError."""
+        sent = dict(environment)
+        if sent.get("working_dir"):
+            sent["working_dir"] = self._send(sent["working_dir"])
+        if sent.get("py_modules"):
+            sent["py_modules"] = [self._send(uri) for uri in sent["py_modules"]]
+        return sent
+
+    def _send(self, uri: str) -> str:
+        from mobula._session.remote import upload_snapshot
+
+        store, name = os.path.split(uri)
+        if store != f"file://{self.directory}/runtime":
+            return uri
+        reply = upload_snapshot(self.directory, name)
+        if reply is None or reply.HasField("error"):
+            reason = "the connection has ended" if reply is None else reply.error.message
+            raise RuntimeEnvSetupError(f"Failed to upload the runtime environment to {self.address}: {reason}")
+        return reply.text
+
+    def stop(self) -> None:
+        """Lets the relay exit. While the network is down, the relay tries a little longer to deliver the last frames, and nobody waits for that."""
+        import subprocess
+
+        for pipe in (self._process.stdin, self._process.stdout):
+            assert pipe is not None
+            pipe.close()
+        try:
+            self._process.wait(_STOP_SECONDS)
+        except subprocess.TimeoutExpired:
+            try:
+                threading.Thread(target=self._process.wait, name="mobula-relay", daemon=True).start()
+            except RuntimeError:  # the interpreter is shutting down
+                pass
