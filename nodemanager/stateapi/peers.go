@@ -220,6 +220,7 @@ func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
 	defer ps.loop.Unlock()
 	if !ps.loop.Go(func() { <-ctx.Done(); _ = conn.Close() }) { // Close fails only if the connection is closed already
 		cancel()
+		_ = conn.Close() // The client has not connected, but it has goroutines.
 		return nil, status.FromContextError(context.Canceled).Err()
 	}
 	return p, nil
