@@ -49,12 +49,16 @@ func Task(ctx context.Context) (info TaskInfo, ok bool) {
 }
 
 // NodeAddress returns the address of the node that this process is connected to, as WithAddress and MOBULA_ADDRESS take it. A task can pass it
-// to a program that it starts. The result is empty without a session.
+// to a program that it starts. The result is empty without a session. In a remote driver, it is the cluster's address.
 func NodeAddress(ctx context.Context) string {
-	if rt, _ := core.From(ctx); rt != nil {
-		return rt.Session.Welcome().GetAddress()
+	rt, _ := core.From(ctx)
+	if rt == nil {
+		return ""
 	}
-	return ""
+	if remote := rt.Session.Remote(); remote != nil {
+		return remote.Address
+	}
+	return rt.Session.Welcome().GetAddress()
 }
 
 // ExitActor makes the current actor exit when the method that got ctx returns. Queued calls then fail with ActorDied. Outside an actor it does

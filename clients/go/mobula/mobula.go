@@ -23,6 +23,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/relay"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/internal/cause"
@@ -55,6 +56,9 @@ type initConfig struct {
 	quiet      bool
 	dashboard  dashboardconfig.Settings
 	announce   func(nodeDir string) string // returns how to log in to the dashboard; nil without an option of package dashboard
+
+	workerExecutable string
+	relay            *relay.Process // nil unless the address is that of a remote cluster
 }
 
 // ChangeDashboard is how the options of package dashboard change the configuration.
@@ -81,9 +85,14 @@ func (c *initConfig) ofNode() []string {
 	return names
 }
 
-// WithAddress connects to a node on this machine instead of starting one. The address is what mobula up prints, the node's directory, the HOST:PORT
-// of a server of its cluster, or "auto" for the only cluster on this machine. "local" starts a node. The default is MOBULA_ADDRESS, or else
-// RAY_ADDRESS.
+// WithAddress connects to a running node instead of starting one. "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS.
+//
+// For a node on this machine, the address is what mobula up prints, the node's directory, the HOST:PORT of a server of its cluster, or "auto" for
+// the only cluster on this machine.
+//
+// "mobula://HOST", "mobulas://HOST" (with TLS) and "ray://HOST:10001" make the program a remote driver of a cluster on other machines. That needs
+// the mobula program on PATH or in MOBULA_BINARY, and a token in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's
+// variables and files, except those of WithWorkerEnv and WithWorkingDir. See also WithWorkerExecutable.
 func WithAddress(address string) InitOption {
 	return func(c *initConfig) { c.address, c.hasAddress = address, true }
 }
@@ -126,13 +135,16 @@ func WithSpillBytes(n uint64) InitOption { return func(c *initConfig) { c.spillB
 // WithWorkerEnv sets a variable in the environment of the job's workers.
 func WithWorkerEnv(name, value string) InitOption {
 	return func(c *initConfig) {
+		if c.workerEnv == nil {
+			c.workerEnv = make(map[string]string)
+		}
 		c.workerEnv[name] = value
 	}
 }
 
 // WithWorkingDir copies a directory when the session opens, and makes the copy the working directory of the job's workers on every node. Entries named
 // .git are left out, and the rest may have up to 512 MiB. Jobs with equal directories share the copy, so tasks should not write to it. Without this option,
-// workers start in the driver's working directory if their machine has it.
+// workers start in the driver's working directory if their machine has it. Those of a remote driver start where its node was started.
 func WithWorkingDir(dir string) InitOption { return func(c *initConfig) { c.workingDir = dir } }
 
 // sendWorkingDir copies the job's working directory, if it has one, into the directory of its node, and names the copy in h.
@@ -181,26 +193,32 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 	if rt := core.Default(); rt != nil && rt.Worker != nil {
 		return ctx, func() {}, public(errors.New("this process is a worker, which already has a session: do not call Init, and use the task's context or any other context"))
 	}
-	c.address = chooseAddress(ctx, &c)
+	if err := cause.Of(ctx); err != nil {
+		return ctx, func() {}, public(fmt.Errorf("start a session: %w", err))
+	}
+	if err := c.chooseNode(ctx); err != nil {
+		return ctx, func() {}, public(err)
+	}
 	c.inheritSubmission()
 	if unused := c.ofNode(); c.address != "" && len(unused) > 0 && !c.quiet {
 		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which got its settings from mobula up", strings.Join(unused, ", "), c.address))
-	}
-	if err := cause.Of(ctx); err != nil {
-		return ctx, func() {}, public(fmt.Errorf("start a session: %w", err))
 	}
 	var background sync.WaitGroup
 	if !c.quiet {
 		background.Go(lateInits)
 		defer background.Wait()
 	}
-	reportRaces := gotest.WatchRaces(c.workerEnv)
+	reportRaces := func() {}
+	if c.relay == nil { // The reports are files on the workers' machine.
+		reportRaces = gotest.WatchRaces(c.workerEnv)
+	}
 	rt, closeNode, err := connect(ctx, &c)
 	if err != nil {
+		c.closeRelay()
 		return ctx, func() {}, public(err)
 	}
 	core.Enter(rt)
-	if c.address != "" {
+	if c.address != "" && c.relay == nil {
 		reportToSubmission(rt.Session.Job())
 	}
 	var once sync.Once
@@ -209,6 +227,7 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 			core.Leave(rt)
 			rt.Metrics.Close()
 			defer reportRaces()
+			defer c.closeRelay()
 			end, cancel := context.WithTimeout(context.Background(), closeTimeout)
 			defer cancel()
 			if err := errors.Join(rt.Session.Close(end, core.DescribePanic()), closeNode(end), rt.Tracer.Close(end)); err != nil && !c.quiet {
@@ -225,9 +244,9 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 
 // connect opens the session, starting a node for it if there is no address.
 func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Context) error, error) {
-	executable, err := os.Open(selfPath)
+	executable, err := c.openExecutable(ctx)
 	if err != nil {
-		return nil, nil, fmt.Errorf("open this program's executable: %w", err)
+		return nil, nil, err
 	}
 	cfg := session.Config{Hello: hello(c), Executable: executable}
 	var p *printer
@@ -237,9 +256,12 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	}
 	var s *session.Session
 	closeNode := func(context.Context) error { return nil }
-	if c.address != "" {
+	switch {
+	case c.relay != nil:
+		s, err = dialRelay(ctx, c, cfg)
+	case c.address != "":
 		s, err = dial(ctx, c, cfg)
-	} else {
+	default:
 		s, closeNode, err = embed(ctx, c, cfg)
 	}
 	if err != nil {
@@ -276,6 +298,9 @@ func hello(c *initConfig) *mobulav1.Hello {
 		Program: os.Args[0], Namespace: c.namespace, Functions: core.Signed(), WorkingDir: wd, WantsLogs: !c.quiet,
 		WorkerEnv: maps.Clone(c.workerEnv),
 	}
+	if c.relay != nil {
+		return h // A collector that this machine can reach may be unknown to the nodes, and its credentials stay here.
+	}
 	for _, kv := range os.Environ() {
 		name, value, _ := strings.Cut(kv, "=")
 		if !strings.HasPrefix(name, "OTEL_") {
@@ -306,11 +331,7 @@ func dial(ctx context.Context, c *initConfig, cfg session.Config) (*session.Sess
 	if info.IsDir() {
 		socket = filepath.Join(socket, "node.sock")
 	}
-	b, err := os.ReadFile(filepath.Join(filepath.Dir(socket), "token"))
-	if err != nil {
-		return nil, fmt.Errorf("connect to the node at %s: read its token: %w", address, err)
-	}
-	if cfg.Hello.Secret, err = hex.DecodeString(strings.TrimSpace(string(b))); err != nil {
+	if cfg.Hello.Secret, err = readSecret(filepath.Dir(socket)); err != nil {
 		return nil, fmt.Errorf("connect to the node at %s: read its token: %w", address, err)
 	}
 	if err := c.sendWorkingDir(cfg.Hello, filepath.Dir(socket)); err != nil {
@@ -321,6 +342,15 @@ func dial(ctx context.Context, c *initConfig, cfg session.Config) (*session.Sess
 		return nil, noNode(address, err)
 	}
 	return s, err
+}
+
+// readSecret returns the secret in the directory of a node or a relay.
+func readSecret(dir string) ([]byte, error) {
+	text, err := os.ReadFile(filepath.Join(dir, "token"))
+	if err != nil {
+		return nil, err
+	}
+	return hex.DecodeString(strings.TrimSpace(string(text)))
 }
 
 // noNode says that nothing answers at an address, and what to do.

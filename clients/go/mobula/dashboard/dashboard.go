@@ -60,6 +60,9 @@ func Link(ctx context.Context) (string, error) {
 	if rt == nil {
 		return "", errors.New("there is no session: call mobula.Init first")
 	}
+	if rt.Session.Remote() != nil {
+		return "", errors.New("a remote driver cannot create a link: run \"mobula dashboard\" on the node's machine")
+	}
 	access, err := service.ReadAccess(filepath.Dir(strings.TrimPrefix(rt.Session.Welcome().GetAddress(), "unix:")))
 	if err != nil {
 		return "", err

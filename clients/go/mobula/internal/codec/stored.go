@@ -49,23 +49,10 @@ func WriteStoredWith(dst []byte, v Encoded, copyBuffer func(dst, src []byte)) er
 	if size := StoredSize(v); len(dst) != size {
 		return fmt.Errorf("write stored value: %d bytes of memory for %d", len(dst), size)
 	}
-	refs := len(v.Refs) / id.ObjectSize
-	if len(v.Refs)%id.ObjectSize != 0 || refs > math.MaxUint32 || len(v.Buffers) > math.MaxUint32 {
-		return fmt.Errorf("write stored value: %d bytes of refs and %d buffers", len(v.Refs), len(v.Buffers))
+	n, err := writeStoredHead(dst, v, len(dst))
+	if err != nil {
+		return err
 	}
-	head := dst[:storedHeader]
-	clear(head)
-	copy(head, storedMagic)
-	binary.LittleEndian.PutUint64(head[8:], uint64(len(dst)))
-	binary.LittleEndian.PutUint64(head[16:], uint64(len(v.Meta)))
-	binary.LittleEndian.PutUint32(head[24:], uint32(len(v.Buffers)))
-	binary.LittleEndian.PutUint32(head[28:], uint32(refs))
-	n := storedHeader
-	for _, b := range v.Buffers {
-		binary.LittleEndian.PutUint64(dst[n:], uint64(len(b)))
-		n += 8
-	}
-	n += copy(dst[n:], v.Refs)
 	n += copy(dst[n:], v.Meta)
 	for _, b := range v.Buffers {
 		start := alignUp(n)
@@ -75,6 +62,44 @@ func WriteStoredWith(dst []byte, v Encoded, copyBuffer func(dst, src []byte)) er
 		copyBuffer(dst[start:n:n], b)
 	}
 	return nil
+}
+
+// StoredParts returns the stored layout as consecutive parts, which share the memory of v.
+func StoredParts(v Encoded) ([][]byte, error) {
+	head := make([]byte, storedHeader+8*len(v.Buffers)+len(v.Refs))
+	n, err := writeStoredHead(head, v, StoredSize(v))
+	if err != nil {
+		return nil, err
+	}
+	parts := [][]byte{head, v.Meta}
+	n += len(v.Meta)
+	for _, b := range v.Buffers {
+		parts = append(parts, make([]byte, alignUp(n)-n), b)
+		n = alignUp(n) + len(b)
+	}
+	return parts, nil
+}
+
+// writeStoredHead writes what precedes the metadata in a stored value of size bytes, and returns its length.
+func writeStoredHead(dst []byte, v Encoded, size int) (int, error) {
+	refs := len(v.Refs) / id.ObjectSize
+	if len(v.Refs)%id.ObjectSize != 0 || refs > math.MaxUint32 || len(v.Buffers) > math.MaxUint32 {
+		return 0, fmt.Errorf("write stored value: %d bytes of refs and %d buffers", len(v.Refs), len(v.Buffers))
+	}
+	head := dst[:storedHeader]
+	clear(head)
+	copy(head, storedMagic)
+	binary.LittleEndian.PutUint64(head[8:], uint64(size))
+	binary.LittleEndian.PutUint64(head[16:], uint64(len(v.Meta)))
+	binary.LittleEndian.PutUint32(head[24:], uint32(len(v.Buffers)))
+	binary.LittleEndian.PutUint32(head[28:], uint32(refs))
+	n := storedHeader
+	for _, b := range v.Buffers {
+		binary.LittleEndian.PutUint64(dst[n:], uint64(len(b)))
+		n += 8
+	}
+	n += copy(dst[n:], v.Refs)
+	return n, nil
 }
 
 // OpenStored reads the stored layout. The result aliases src, which must stay as it is for as long as the result is used.

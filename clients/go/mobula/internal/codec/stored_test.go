@@ -43,6 +43,9 @@ func TestStoredValuesAreOpenedWithoutCopying(t *testing.T) {
 				t.Fatalf("buffer %d lies at %d of %d", i, offset, len(dst))
 			}
 		}
+		if parts, err := StoredParts(v); err != nil || !bytes.Equal(bytes.Join(parts, nil), dst) {
+			t.Fatalf("the parts are not the stored value: %v", err)
+		}
 		again := make([]byte, StoredSize(got))
 		if err := WriteStored(again, got); err != nil || !bytes.Equal(again, dst) {
 			t.Fatalf("written again it differs, so old memory shines through: %v", err)

@@ -54,7 +54,7 @@ func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byt
 	if e.Size()-len(e.Refs) <= inline {
 		m.Meta, m.Buffers = e.Meta, e.Buffers
 	} else {
-		block, err := rt.Session.Store(ctx, codec.StoredSize(e), func(dst []byte) error { return codec.WriteStoredWith(dst, e, copyInto) }, Blocker(ctx, rt))
+		block, err := rt.store(ctx, e)
 		if full, ok := errors.AsType[*session.GrantError](err); ok {
 			return nil, &Error{Value: full.Value, Cause: full.Cause}
 		}
@@ -175,7 +175,7 @@ func use(ctx context.Context, rt *Runtime, o *session.Object, f func(codec.Encod
 		return rt.waitError(ctx, o, err)
 	}
 	defer o.EndRead(encoded)
-	e, err := rt.Open(encoded)
+	e, err := rt.openAwaited(ctx, o, encoded)
 	if err != nil {
 		return err
 	}

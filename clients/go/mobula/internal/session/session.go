@@ -43,6 +43,8 @@ type Config struct {
 	Hello *mobulav1.Hello
 	// Executable is sent together with Hello if it is set. The session takes ownership of it.
 	Executable *os.File
+	// Remote is set if the connection leads to a relay.
+	Remote *RemoteConfig
 	// Worker gets worker frames; nil for a driver.
 	Worker WorkerHandler
 	// Opened, if not nil, is called when the node has welcomed the session, before any other frame is handled.
@@ -62,7 +64,8 @@ type Session struct {
 
 	owner any
 
-	store store
+	store  store
+	remote *Remote // nil if the node is on this machine
 
 	mu        sync.Mutex
 	err       error // why the session ended; guarded by mu, as are all below
@@ -134,6 +137,7 @@ func Open(ctx context.Context, nc net.Conn, cfg Config) (*Session, error) {
 	}
 	s.releases.init(s)
 	s.store.init(s)
+	s.remote = newRemote(s)
 	if cfg.Opened != nil {
 		cfg.Opened(s)
 	}
@@ -385,6 +389,9 @@ func (s *Session) lostError() *mobulav1.ErrorValue {
 	}
 	if ended, ok := errors.AsType[*EndedError](cmp.Or(s.err, s.conn.Err())); ok && ended.Cause != nil {
 		return proto.CloneOf(ended.Cause)
+	}
+	if s.remote != nil {
+		return s.remote.lostError(cmp.Or(s.err, s.conn.Err()))
 	}
 	return &mobulav1.ErrorValue{
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,

@@ -317,7 +317,13 @@ func (s *Session) Store(ctx context.Context, size int, write func(dst []byte) er
 }
 
 // Discard frees the block of an object that Store has written and that was never sent to the node.
-func (s *Session) Discard(b *mobulav1.Block) error { return s.store.writer.Free(blockOf(b)) }
+func (s *Session) Discard(b *mobulav1.Block) error {
+	if s.remote != nil { // An uploaded value has a segment of its own.
+		s.store.GiveBack(b.GetSegment())
+		return nil
+	}
+	return s.store.writer.Free(blockOf(b))
+}
 
 // Mapped returns a view of a stored object; the caller releases it when no slice of it is used any more.
 func (s *Session) Mapped(b *mobulav1.Block) (segment.View, error) {

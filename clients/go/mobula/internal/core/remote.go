@@ -1,0 +1,49 @@
+package core
+
+import (
+	"context"
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+)
+
+// store puts a large value into the object store. A remote driver uploads the value, and any other process writes it to shared memory.
+func (rt *Runtime) store(ctx context.Context, e codec.Encoded) (*mobulav1.Block, error) {
+	remote := rt.Session.Remote()
+	if remote == nil {
+		return rt.Session.Store(ctx, codec.StoredSize(e), func(dst []byte) error { return codec.WriteStoredWith(dst, e, copyInto) }, Blocker(ctx, rt))
+	}
+	parts, err := codec.StoredParts(e)
+	if err != nil {
+		return nil, err
+	}
+	return remote.Upload(ctx, parts)
+}
+
+// openAwaited is Open for the value of an object. A remote driver downloads a stored value.
+func (rt *Runtime) openAwaited(ctx context.Context, o *session.Object, encoded []byte) (Opened, error) {
+	remote := rt.Session.Remote()
+	if remote == nil {
+		return rt.Open(encoded)
+	}
+	var m mobulav1.Value
+	if m.UnmarshalVTUnsafe(encoded) != nil || m.GetBlock() == nil || m.GetFormat() != mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK {
+		return rt.Open(encoded)
+	}
+	stored, err := remote.Download(ctx, m.GetBlock())
+	if err != nil && ctx.Err() != nil {
+		return Opened{}, rt.waitError(ctx, o, err)
+	}
+	if err != nil {
+		return Opened{}, err
+	}
+	e, err := codec.OpenStored(stored)
+	if err != nil {
+		return Opened{}, fmt.Errorf("read stored value: %w", err)
+	}
+	e.Refs = m.GetRefs() // The holds are on the refs in the node's list.
+	return Opened{Encoded: e}, nil
+}
