@@ -50,3 +50,9 @@ export function announceDashboard(nodeAddress: string, owned: boolean): void {
   else if (owned) process.stderr.write(access.announcement);
   else process.stderr.write(`The running node serves the dashboard at ${access.url}. To log in, run: mobula dashboard --address ${directory}\n`);
 }
+
+/** Prints where a remote driver's cluster has its dashboard, if that is known. */
+export function announceRemoteDashboard(url: string | undefined): void {
+  const where = url ? `The cluster serves the dashboard at ${url}.` : "The cluster keeps its own dashboard, on another port than that for ray://.";
+  process.stderr.write(`${where} To log in, run \`mobula dashboard\` on the node's machine.\n`);
+}

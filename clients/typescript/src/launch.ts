@@ -46,6 +46,21 @@ export function workerArgs(project?: string): string[] {
 }
 
 /**
+ * Returns `workerArgs` for a remote driver, whose workers start in a directory that takes the place of `directory`. Loaders such as tsx give Node.js the
+ * absolute paths of their files, so the paths in that directory become relative.
+ */
+export function remoteWorkerArgs(directory: string): string[] {
+  const command = workerArgs(directory);
+  const script = command.indexOf("-e");
+  const prefixes = [`${pathToFileURL(directory).href}/`, `${directory}/`];
+  return command.map((arg, i) => {
+    const [, name = "", value = ""] = /^(--[\w-]+=)?(.*)$/s.exec(arg) ?? [];
+    const prefix = i > 0 && i < script ? prefixes.find((one) => value.startsWith(one)) : undefined;
+    return prefix ? `${name}./${value.slice(prefix.length)}` : arg;
+  });
+}
+
+/**
  * Returns the script with which a worker starts. Only such a script can import packages as a module in the working directory does. It is valid as CommonJS
  * and as an ES module, because threads would inherit --input-type and refuse it. It removes itself from execArgv, which child processes inherit.
  */

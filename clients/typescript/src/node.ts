@@ -9,6 +9,7 @@ import { basename, delimiter, dirname, join, resolve } from "node:path";
 import type { DashboardSettings } from "./dashboard.js";
 import { MobulaError } from "./errors.js";
 import { PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
+import type { Relay } from "./relay.js";
 import { ROLE_VARIABLES, ROLE_VERSION } from "./role.js";
 
 export const PROTOCOL_VERSION = 1;
@@ -23,6 +24,8 @@ export interface Connection {
   readonly owned: boolean;
   /** Waits until a node that this process started has exited, and kills it after some seconds. */
   readonly ended: () => Promise<void>;
+  /** The relay that the socket leads to, if the node is on another machine. */
+  readonly relay?: Relay;
 }
 
 /** Writes files into a node's directory. It runs before the connection is opened, because the node waits only a few seconds for the first frame. */
@@ -62,7 +65,7 @@ const ROLE_FD = 3;
  */
 export async function chooseAddress(option: string | undefined): Promise<string> {
   const { MOBULA_ADDRESS: ours, RAY_ADDRESS: rays = "" } = process.env;
-  if (option === undefined && !ours && needsLookup(rays)) {
+  if (option === undefined && !ours && !isRemote(rays) && needsLookup(rays)) {
     return lookUp(rays).catch((error: Error) => {
       process.emitWarning(`this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: ${error.message}`);
       return "";
@@ -70,6 +73,11 @@ export async function chooseAddress(option: string | undefined): Promise<string>
   }
   const address = option === undefined || option === "auto" ? ours || rays || option : option;
   return address === "local" ? "" : (address ?? "");
+}
+
+/** Reports whether an address is that of a cluster's gateway. */
+export function isRemote(address: string): boolean {
+  return /^(mobulas?|ray):\/\//.test(address);
 }
 
 /** Reports whether an address is host:port or "auto", and not a path. */

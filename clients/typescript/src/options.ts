@@ -20,7 +20,7 @@ interface ResourceOptions {
   readonly isolated?: boolean;
   /** Labels for people and queries. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** Labels that the node must have: { zone: "a" }, or with an expression, { zone: "in(a,b)" }. */
+  /** Labels that the node must have: { zone: "a" }, or with an expression, { zone: "in(a,b)" }. "exists()" and a leading "!" work too. */
   readonly labelSelector?: Readonly<Record<string, string>>;
   /**
    * Spreads calls over all nodes, runs them on the node with that id, or runs them in a placement group. With `soft`, another node is used if that node
@@ -32,7 +32,7 @@ interface ResourceOptions {
     | { readonly placementGroup: PlacementGroup; readonly bundle?: number };
   /** Variables of the environment of its process. */
   readonly env?: Readonly<Record<string, string>>;
-  /** The directory in which its process starts and from which it imports; by default that of the program. */
+  /** The directory in which its process starts and from which it imports; by default that of the program. A remote driver does not send it. */
   readonly workingDir?: string;
 }
 
@@ -118,12 +118,16 @@ const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "env",
   "workingDir",
 ];
+const LABEL_EXPRESSION = /^!?(in\([^()]*\)|exists\(\)|[^()]*)$/;
+const WARNINGS = 100; // further warnings about options are dropped
+const warned = new Set<string>();
 /** The fixed-point units in one unit of a resource. */
 export const UNITS = 10_000;
 
 /** Translates options into those of the protocol. */
 export function encode(given: TaskOptions & ActorOptions & MethodOptions): MessageInitShape<typeof OptionsSchema> {
   refuseUnknown(given, NAMES);
+  checkLabelSelector(given.labelSelector ?? {});
   const {
     numCpus,
     numGpus,
@@ -153,6 +157,26 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     ...(lifetime === undefined ? {} : { lifetime: Lifetime.DETACHED }),
     resources: Object.fromEntries(Object.entries(resources ?? {}).map(([name, n]) => [name, units(name, n)])),
   };
+}
+
+/** Warns of conditions that a node would not understand. It cannot refuse them, because the value of a label may itself have parentheses. */
+function checkLabelSelector(selector: Readonly<Record<string, unknown>>): void {
+  if (typeof selector !== "object" || Array.isArray(selector)) throw invalid('the option labelSelector must be an object, such as { zone: "a" }');
+  for (const [label, expression] of Object.entries(selector)) {
+    if (label === "") warnOnce("the option labelSelector has an empty label, which no node has");
+    if (typeof expression === "string" && LABEL_EXPRESSION.test(expression)) continue;
+    const forms = '"value", "in(a,b)" or "exists()", or one of them after "!"';
+    warnOnce(
+      `the option labelSelector takes ${JSON.stringify(String(expression))} as a plain value of ${label}: an expression is the string ${forms}`,
+    );
+  }
+}
+
+/** Emits a warning unless it was emitted before. Options are often given anew for each call. */
+function warnOnce(message: string): void {
+  if (warned.has(message) || warned.size >= WARNINGS) return;
+  warned.add(message);
+  process.emitWarning(message);
 }
 
 function strategy(scheduling: NonNullable<ResourceOptions["scheduling"]>) {

@@ -1,17 +1,18 @@
 import { type Actor, actorHandle, found, session, setSession } from "./calls.js";
 import { connectStubs } from "./connect.js";
-import { announceDashboard, type DashboardOptions, dashboardSettings, readDashboard } from "./dashboard.js";
+import { announceDashboard, announceRemoteDashboard, type DashboardOptions, dashboardSettings, readDashboard } from "./dashboard.js";
 import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
-import { environment, workerArgs } from "./launch.js";
+import { environment, remoteWorkerArgs, workerArgs } from "./launch.js";
 import { reportMetrics } from "./metrics-report.js";
 import { names } from "./modules.js";
-import { BUILD, checkVersion, chooseAddress, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
+import { BUILD, checkVersion, chooseAddress, isRemote, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
 import { invalid } from "./options.js";
-import { type Project, readProject, sendProject } from "./project.js";
+import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
 import { getValue, heldBy, packFor, Ref } from "./refs.js";
-import { RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
+import { joinRelay, reachCluster } from "./relay.js";
+import { countdown, RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
 import { reportToSubmission, submissionVariables } from "./submission.js";
 import { enterLoad, isWorker, loading, running } from "./task.js";
 import { closeTracing, openTracing } from "./tracing.js";
@@ -19,11 +20,18 @@ import { closeTracing, openTracing } from "./tracing.js";
 /** The prefix of a line in which a Python worker names the function or actor that writes the following lines. */
 const SOURCE = "\x1e\x1emobula-source ";
 
+/** The options that give a node its resources, and those that make it serve or record something. */
+const RESOURCE_OPTIONS: readonly string[] = ["numCpus", "numGpus", "memory", "resources", "storeBytes"] satisfies (keyof InitOptions)[];
+const SERVICE_OPTIONS: readonly string[] = ["metricsPort", "dashboard", "historyDir"] satisfies (keyof InitOptions)[];
+
 /** How `init` finds a node, and the settings of the program's job. */
 export interface InitOptions extends NodeSettings, DashboardOptions {
   /**
    * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster on this machine.
    * "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
+   *
+   * "mobula://host", "mobulas://host" (with TLS) and "ray://host:10001" make the program a remote driver of a cluster on other machines. That needs a token
+   * in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's variables, except those of `workerEnv`. See also `project`.
    */
   readonly address?: string;
   /** The namespace of named actors. By default the job gets a namespace of its own. */
@@ -35,8 +43,11 @@ export interface InitOptions extends NodeSettings, DashboardOptions {
   /**
    * A project that is copied to each node that runs tasks of this program. The node installs its packages with `npm ci`, and workers start in the copy. By
    * default workers start in this program's working directory, and a node that lacks it gets a copy, with its node_modules.
+   *
+   * The default project of a remote driver is its working directory, without hidden files. With `false`, a remote driver sends no files, and its workers
+   * start in the directory in which its node was started.
    */
-  readonly project?: Project;
+  readonly project?: Project | false;
 }
 
 /** The node that the program uses, until it is disposed of: `await using cluster = await init()`. */
@@ -44,7 +55,7 @@ export interface Cluster extends AsyncDisposable {
   readonly namespace: string;
   /** The node's id, for the option `scheduling`. */
   readonly nodeId: string;
-  /** Process id of the node. */
+  /** Process id of the node. In a remote driver, it is that of the relay on this machine. */
   readonly nodePid: number;
   /** The address of the node's dashboard, such as "http://127.0.0.1:8265", if it serves one. */
   readonly dashboardUrl?: string;
@@ -81,24 +92,16 @@ export async function init(options: InitOptions = {}): Promise<Cluster> {
   }
 }
 
-function clusterOf({ welcome: { namespace, nodeId, nodePid, address } }: Session): Cluster {
-  const dashboard = readDashboard(address);
+function clusterOf({ welcome: { namespace, nodeId, nodePid, address }, relay }: Session): Cluster {
+  const dashboardUrl = relay ? relay.dashboardUrl : readDashboard(address)?.url;
   const cluster = { namespace, nodeId: Buffer.from(nodeId).toString("hex"), nodePid, [Symbol.asyncDispose]: shutdown };
-  return dashboard ? { ...cluster, dashboardUrl: dashboard.url } : cluster;
+  return dashboardUrl ? { ...cluster, dashboardUrl } : cluster;
 }
 
 async function connect({ address: option, namespace = "", workerEnv = {}, logs = true, project, ...settings }: InitOptions) {
-  const files = project === undefined ? undefined : readProject(project);
+  const { connection, files, projectEnv } = await reachNode(option, project, settings);
+  const { relay, owned } = connection;
   const directory = files?.directory ?? process.cwd();
-  const address = await chooseAddress(option);
-  if (address && settings.metricsPort !== undefined) throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
-  if (address && settings.historyDir !== undefined) throw invalid("historyDir needs a node that init starts; use `mobula up --history-dir`");
-  const dashboard = dashboardSettings(settings);
-  const projectEnv: Record<string, string> = {};
-  const prepare = (nodeDirectory: string) => {
-    if (files) projectEnv.MOBULA_RUNTIME_ENV = sendProject(files, nodeDirectory);
-  };
-  const connection = address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard });
   const hello = {
     protocolVersion: PROTOCOL_VERSION,
     build: BUILD,
@@ -110,10 +113,10 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
     program: process.argv[1] ?? "node",
     namespace,
     workingDir: directory,
-    workerArgs: workerArgs(files?.directory),
-    workerEnv: { ...environment(connection.owned), ...submissionVariables(), ...workerEnv, ...projectEnv },
+    workerArgs: relay ? remoteWorkerArgs(directory) : workerArgs(files?.directory),
+    workerEnv: { ...(relay ? {} : environment(owned)), ...submissionVariables(), ...workerEnv, ...projectEnv },
     functions: names(directory).map((name) => ({ name })),
-    ownsNode: connection.owned,
+    ownsNode: owned,
     wantsLogs: logs,
     readsFiles: true,
     resultCreditBytes: BigInt(RESULT_WINDOW),
@@ -121,10 +124,46 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
   const opened = await Session.open(connection, hello, { notice: printer() });
   await openTracing({ node: opened.welcome.nodeId, job: opened.welcome.jobId, worker: undefined });
   reportMetrics(opened.welcome.address);
-  if (!connection.owned) reportToSubmission(opened.welcome.jobId);
-  if (settings.dashboard) announceDashboard(opened.welcome.address, connection.owned);
+  if (!owned && !relay) reportToSubmission(opened.welcome.jobId);
+  if (settings.dashboard && relay) announceRemoteDashboard(relay.dashboardUrl);
+  else if (settings.dashboard) announceDashboard(opened.welcome.address, owned);
   process.once("beforeExit", shutdown); // the program is about to exit, and the final output of its workers may not have arrived yet
   return opened;
+}
+
+/** Starts a node or a relay, or finds a running node. It sends the project there, and connects. */
+async function reachNode(option: string | undefined, project: InitOptions["project"], settings: NodeSettings & DashboardOptions) {
+  let files = project === undefined || project === false ? undefined : readProject(project);
+  const dashboard = dashboardSettings(settings);
+  let address = await chooseAddress(option);
+  const relay = isRemote(address) ? await reachCluster(address, option) : undefined;
+  if (isRemote(address) && !relay) address = "";
+  try {
+    if (address && settings.metricsPort !== undefined) throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
+    if (address && settings.historyDir !== undefined) throw invalid("historyDir needs a node that init starts; use `mobula up --history-dir`");
+    warnOfUnused(settings, address);
+    if (relay && project === undefined) files = readWorkingDirectory();
+    const projectEnv: Record<string, string> = {};
+    const prepare = (nodeDirectory: string) => {
+      if (files) projectEnv.MOBULA_RUNTIME_ENV = sendProject(files, nodeDirectory);
+    };
+    if (relay) return { connection: await joinRelay(relay, prepare), files, projectEnv };
+    return { connection: address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard }), files, projectEnv };
+  } catch (error) {
+    await relay?.close();
+    throw error;
+  }
+}
+
+/** Warns of options that have no effect. They are not refused, because MOBULA_ADDRESS may give an address to a program that was written without one. */
+function warnOfUnused(settings: NodeSettings & DashboardOptions, address: string): void {
+  const given = Object.entries(settings).flatMap(([name, value]) => (value === undefined ? [] : [name]));
+  const unknown = given.filter((name) => !RESOURCE_OPTIONS.includes(name) && !SERVICE_OPTIONS.includes(name));
+  if (unknown.length > 0) process.emitWarning(`init has no option ${unknown.join(", ")}`);
+  const unused = address ? given.filter((name) => RESOURCE_OPTIONS.includes(name)) : [];
+  if (unused.length > 0) {
+    process.emitWarning(`init ignores ${unused.join(", ")}: this program uses the node at ${address}, which got its settings from \`mobula up\``);
+  }
 }
 
 /** Closes the session, and stops the node if `init` started it. Otherwise that happens when the program exits. */
@@ -230,12 +269,6 @@ export async function getActor<C>(
  */
 export function drain(options: WaitOptions = {}): Promise<void> {
   return session().drain(options);
-}
-
-/** Returns a function that gives the options with the remaining time. */
-export function countdown({ signal, timeoutMs }: WaitOptions): () => WaitOptions {
-  const end = timeoutMs === undefined ? undefined : performance.now() + timeoutMs;
-  return () => ({ signal, timeoutMs: end === undefined ? undefined : Math.max(0, end - performance.now()) });
 }
 
 /** Returns a function that prints worker output, with the source before each line. */

@@ -14,6 +14,7 @@ import {
   utimesSync,
   writeFileSync,
 } from "node:fs";
+import { homedir } from "node:os";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 
 import { MobulaError } from "./errors.js";
@@ -38,8 +39,18 @@ export interface ProjectFiles {
   readonly files: readonly string[];
 }
 
+/** Lists the files of a remote driver that has named no project. Hidden files are left out, because they often have credentials. */
+export function readWorkingDirectory(): ProjectFiles {
+  const directory = process.cwd();
+  const hint = "run the program in its project, name that with the option `project`, or pass `project: false` to send no files";
+  if (existsSync(homedir()) && directory === realpathSync(homedir())) throw refused("a remote driver does not send the home directory", hint);
+  if (!LOCK_FILES.some((name) => existsSync(name)))
+    throw refused(`a remote driver sends its working directory to the nodes, but ${directory} has no package-lock.json`, hint);
+  return readProject({ directory }, (name) => name.startsWith(".") || NEVER_COPIED.has(name));
+}
+
 /** Lists the files of a project. It throws if the project is too large, or if other machines could not install its packages. */
-export function readProject(project: Project): ProjectFiles {
+export function readProject(project: Project, isLeftOut = (name: string) => NEVER_COPIED.has(name)): ProjectFiles {
   if (typeof project?.directory !== "string") throw new TypeError('the option project needs a directory: { directory: "." }');
   refuseUnknown(project, ["directory", "exclude"]);
   const lockFile = LOCK_FILES.find((name) => existsSync(join(project.directory, name)));
@@ -55,7 +66,7 @@ export function readProject(project: Project): ProjectFiles {
   const walk = (parent: string, ancestors: readonly string[]) => {
     for (const name of readdirSync(parent).sort()) {
       const path = join(parent, name);
-      const stats = NEVER_COPIED.has(name) || excluded.has(path) ? undefined : statSync(path, { throwIfNoEntry: false });
+      const stats = isLeftOut(name) || excluded.has(path) ? undefined : statSync(path, { throwIfNoEntry: false });
       if (stats?.isDirectory()) {
         const real = realpathSync(path);
         if (!ancestors.includes(real)) walk(path, [...ancestors, real]); // A link may lead back to an ancestor.

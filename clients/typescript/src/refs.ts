@@ -2,7 +2,7 @@ import type { Entry } from "./entry.js";
 import { MobulaError } from "./errors.js";
 import type { Language } from "./gen/mobula/v1/task_pb.js";
 import { noteResult } from "./modules.js";
-import type { Session, TemplateInit, WaitOptions } from "./session.js";
+import { countdown, type Session, type TemplateInit, type WaitOptions } from "./session.js";
 import { unpack, unpackPortable } from "./values/read.js";
 import { type Named, type Packed, pack } from "./values/write.js";
 
@@ -91,9 +91,10 @@ export async function getValue(held: Held, options: WaitOptions, make: (session:
   const { session, entry } = held;
   entry.holds++; // the program may drop its ref meanwhile
   try {
+    const left = session.relay && countdown(options);
     if (!entry.value) await session.until("value", entry, options);
     noteResult();
-    const parts = session.read(entry.value ?? new Uint8Array());
+    const parts = session.read(entry.value ?? new Uint8Array(), left?.());
     const value = (held.read ? unpackPortable : unpack)(parts instanceof Promise ? await parts : parts, (named) => make(session, named));
     const convert = held.read ?? held.fit;
     return convert ? convert(value) : value;

@@ -32,9 +32,11 @@ import {
 import { TemplateSchema } from "./gen/mobula/v1/task_pb.js";
 import { ErrorValueSchema, ValueFormat } from "./gen/mobula/v1/value_pb.js";
 import type { Connection } from "./node.js";
+import type { Relay } from "./relay.js";
 import { encodeError, fromErrorValue } from "./remote-error.js";
 import { SharedMemory } from "./shared-memory.js";
 import { running } from "./task.js";
+import { Transfers } from "./transfers.js";
 import { ids, lay, open } from "./values/stored.js";
 import type { Packed } from "./values/write.js";
 import { type Call, decodeResult, decodeValue, encodePlaced, encodeRelease, encodeSubmit, encodeValue, sizeOf } from "./wire.js";
@@ -52,6 +54,12 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
   /** Aborts the wait after this many milliseconds; the promise rejects with a MobulaError of code GET_TIMEOUT. */
   readonly timeoutMs?: number | undefined;
+}
+
+/** Returns a function that gives the options with the remaining time. */
+export function countdown({ signal, timeoutMs }: WaitOptions): () => WaitOptions {
+  const end = timeoutMs === undefined ? undefined : performance.now() + timeoutMs;
+  return () => ({ signal, timeoutMs: end === undefined ? undefined : Math.max(0, end - performance.now()) });
 }
 
 /** Another name for {@link WaitOptions}. */
@@ -78,6 +86,9 @@ export class Session {
   /** The directory in which the job's workers start. */
   readonly directory: string;
   readonly shared: SharedMemory;
+  /** The relay of a remote driver. */
+  readonly relay: Relay | undefined;
+  readonly #transfers: Transfers | undefined; // a remote driver uses it in place of shared memory
   readonly #connection: Connection;
   readonly #frames: Frames;
   readonly #listener: SessionListener;
@@ -130,7 +141,8 @@ export class Session {
         }
       };
     });
-    const timer = setTimeout(() => end(`it did not answer within ${HANDSHAKE_MS / 1000} s`), HANDSHAKE_MS);
+    // A relay first uploads the job's files, and has time limits of its own.
+    const timer = connection.relay ? undefined : setTimeout(() => end(`it did not answer within ${HANDSHAKE_MS / 1000} s`), HANDSHAKE_MS);
     frames.send(FrameKind.HELLO, toBinary(HelloSchema, create(HelloSchema, hello)));
     try {
       return await opened;
@@ -154,6 +166,15 @@ export class Session {
     this.#closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
     });
+    this.relay = connection.relay;
+    this.#transfers =
+      connection.relay &&
+      new Transfers(connection.relay, {
+        wait: (options, begin) => this.wait(options, begin),
+        closed: this.#closed,
+        check: () => this.check(),
+        giveBack: (segment) => this.#giveBack(segment),
+      });
     if (!listener.work) connection.socket.unref(); // only a pending wait keeps the program alive
   }
 
@@ -194,6 +215,7 @@ export class Session {
     if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) return encodeValue(packed);
     this.check();
     const layout = lay({ ...packed, buffers: packed.buffers.map((buffer) => Buffer.from(buffer)) });
+    if (this.#transfers) return encodePlaced(packed.refs, await this.#transfers.upload(layout, options), layout.size);
     const id = ++this.#query;
     let grant: Grant | MobulaError | undefined;
     const bytes = BigInt(layout.size);
@@ -400,9 +422,13 @@ export class Session {
     this.#frames.send(FrameKind.GET, toBinary(GetSchema, create(GetSchema, { objectIds: entry.id, readyOnly: what === "ready" })));
   }
 
-  /** Returns the parts of an encoded value, synchronously unless they are in shared memory. If the value is an error, it throws that error. */
-  read(encoded: Uint8Array): Packed | Promise<Packed> {
+  /**
+   * Returns the parts of an encoded value, synchronously unless they are in the object store. If the value is an error, it throws that error. The options
+   * limit the download of a remote driver.
+   */
+  read(encoded: Uint8Array, options: WaitOptions = {}): Packed | Promise<Packed> {
     const { format, meta, buffers, refs, block } = decodeValue(encoded);
+    if (block && this.#transfers) return this.#transfers.download(block, options).then((bytes) => readable(format, open(bytes)));
     if (block) return this.shared.read(block.segment, block.offset, block.size).then((bytes) => readable(format, open(bytes)));
     return readable(format, { meta, buffers: buffers.map((b) => new Uint8Array(b)), refs: ids(refs) });
   }
@@ -548,9 +574,13 @@ export class Session {
   }
 
   #end(reason: string): void {
+    const { nodePid } = this.welcome;
+    const [peer, advice] = this.relay
+      ? [`${this.relay.address}, through the relay (pid ${nodePid}),`, "check that the cluster is running, and run the program again"]
+      : [`the node (pid ${nodePid})`, "its log says why; run the program again"];
     const [code, message, hint]: [ErrorCode, string, string] = this.#closing
       ? ["SESSION_CLOSED", "the session was closed by this program", "get the results that you need before you shut down"]
-      : ["NODE_LOST", `the connection to the node (pid ${this.welcome.nodePid}) ended: ${reason}`, "its log says why; run the program again"];
+      : ["NODE_LOST", `the connection to ${peer} ended: ${reason}`, advice];
     this.#ended = this.#stopped ?? new MobulaError(code, message, { execution: "may have executed", hint });
     for (const entry of [...this.#objects.values()]) entry.notify();
     for (const answer of [...this.#queries.values(), ...this.#grants.values()]) answer(this.#ended);

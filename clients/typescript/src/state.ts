@@ -6,8 +6,7 @@ import { session } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import type { Coverage } from "./gen/mobula/v1/state_pb.js";
 import { invalid, refuseUnknown, UNITS } from "./options.js";
-import { countdown } from "./program.js";
-import type { WaitOptions } from "./session.js";
+import { countdown, type WaitOptions } from "./session.js";
 
 const ROWS = 10_000; // the largest limit that a node accepts
 

@@ -1,17 +1,36 @@
-import { mkdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { type Cluster, type InitOptions, init } from "../src/index.js";
+import { startCutProxy, startGateway } from "./gateway.js";
 
 /** Where the functions that the tests call are, and what serves them. */
 export const TESTS = fileURLToPath(new URL("../../test/", import.meta.url));
 export const GO_PROGRAM = fileURLToPath(new URL("../actors", import.meta.url));
 
-/** Starts a node whose workers find the functions of the tests. */
+/** Starts a node whose workers find the functions of the tests. Under remote-suite.ts, the test becomes a remote driver of that node. */
 export function testNode(options: InitOptions = {}): Promise<Cluster> {
+  if (process.env.MOBULA_TEST_REMOTE) return remoteTestNode(options);
   process.chdir(TESTS);
   return init({ numCpus: 2, address: "", ...options });
+}
+
+async function remoteTestNode({ numCpus = 2, storeBytes, ...options }: InitOptions): Promise<Cluster> {
+  const directory = realpathSync(mkdtempSync(join(tmpdir(), "mobula-test-")));
+  installPackage(join(directory, "node_modules", "mobula"));
+  copyFileSync(join(TESTS, "functions.py"), join(directory, "functions.py"));
+  process.chdir(directory);
+  process.env.MOBULA_RECONNECT_GRACE_SECONDS = "10"; // A driver cannot tell a killed node from a network that is down.
+  const gateway = startGateway(directory, ["--cpus", String(numCpus), ...(storeBytes ? ["--store-bytes", String(storeBytes)] : [])]);
+  process.once("exit", () => {
+    gateway.stop();
+    rmSync(directory, { recursive: true, force: true });
+  });
+  process.env.RAY_AUTH_TOKEN = gateway.token;
+  const host = process.env.MOBULA_TEST_REMOTE === "cut" ? await startCutProxy(gateway.host) : gateway.host;
+  return init({ ...options, address: `mobula://${host}`, project: false });
 }
 
 /** Looks until something is so, for a minute at most. */

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
-import { testNode } from "./cluster.js";
+import { installPackage, testNode } from "./cluster.js";
 import * as remote from "./remote.js";
 
 let cluster: mobula.Cluster;
@@ -23,6 +23,7 @@ test("a task has the directory and the variables that it asks for", async () => 
   const { surroundings } = remote;
   assert.deepEqual(await mobula.get(surroundings.remote()), [process.cwd(), ""]);
   assert.deepEqual(await mobula.get(surroundings.options({ env: { COLOUR: "blue" } }).remote()), [process.cwd(), "blue"]);
+  if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula")); // Workers import the package from where they start.
   const elsewhere = surroundings.options({ workingDir: directory, env: { COLOUR: "red" } });
   assert.deepEqual(await mobula.get(elsewhere.remote()), [directory, "red"]);
 });
@@ -33,6 +34,16 @@ test("work goes to the node that it names", async () => {
   assert.equal(await mobula.get(square.options({ scheduling: "spread" }).remote(3)), 9);
   await assert.rejects(mobula.get(square.options({ scheduling: { nodeId: "0".repeat(32) } }).remote(3)), { execution: "not executed" });
   assert.throws(() => square.options({ scheduling: { nodeId: "here" } }), { code: "INVALID_ARGUMENT" });
+});
+
+test("a label selector that a node would misread gets one warning", (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const select = (zone: unknown) => remote.square.options({ labelSelector: { zone: zone as string } });
+  for (const valid of ["a", "!a", "", "in(a, b)", "!in(a)", "exists()", "!exists()"]) select(valid);
+  for (const misread of ["notin(a)", "notin(a)", "in(a", ["a", "b"]]) select(misread);
+  const quoted = warn.mock.calls.map((call) => /takes "(.*)" as a plain value of zone/.exec(String(call.arguments[0]))?.[1]);
+  assert.deepEqual(quoted, ["notin(a)", "in(a", "a,b"]);
+  assert.throws(() => remote.square.options({ labelSelector: "zone=a" as never }), { code: "INVALID_ARGUMENT" });
 });
 
 test("an actor is found by its name, and made once", async () => {

@@ -53,6 +53,15 @@ test("a program starts its own node, with a warning, when RAY_ADDRESS is that of
   await assert.rejects(mobula.init({ address: "auto" }), { code: "UNAVAILABLE" });
 });
 
+test("init warns of options that a running node cannot honour, and of unknown ones", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  await nodeOf({ address: directory, numCpus: 0, storeBytes: 1 << 20, numCPUs: 1 } as mobula.InitOptions);
+  const [unknown, unused, ...others] = warn.mock.calls.map((call) => String(call.arguments[0]));
+  assert.equal(unknown, "init has no option numCPUs");
+  assert.match(String(unused), /^init ignores numCpus, storeBytes: this program uses the node at /);
+  assert.deepEqual(others, []);
+});
+
 test("workers inherit the environment of their node, and the job's values win", async () => {
   await mobula.init({ address, workerEnv: { HF_TOKEN: "job" } });
   assert.deepEqual(await mobula.get(variables.remote(["AWS_REGION", "HF_TOKEN", "MOBULA_JOIN_TOKEN"])), ["node", "job", "unset"]);
