@@ -40,6 +40,7 @@ func AloneFor(t *testing.T, most time.Duration, body func()) {
 		before, running := descriptors(t), goleak.IgnoreCurrent()
 		t.Cleanup(func() { checkLeaks(t, before, running) }) // the first one registered runs last
 		body()
+		checkWasRemote(t)
 		return
 	}
 	dir, err := os.MkdirTemp("", "mh") //nolint:usetesting // Not t.TempDir: sockets are made below, and their paths must be short

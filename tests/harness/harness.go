@@ -80,12 +80,21 @@ func OpenUntil(t *testing.T, options ...mobula.InitOption) (context.Context, fun
 	defer cancel()
 	name, value, _ := strings.Cut(raceExit, "=")
 	with := []mobula.InitOption{mobula.WithCPUs(2), mobula.WithWorkerEnv(envMark, os.Getenv(envMark)), mobula.WithWorkerEnv(name, value)}
-	ctx, stop, err := mobula.Init(start, append(with, options...)...)
+	with = append(with, options...)
+	stopRemote := func() {}
+	if remoteBuild {
+		tokenLock.Lock()
+		defer tokenLock.Unlock()
+		var address mobula.InitOption
+		address, stopRemote = remoteAddress(t, with)
+		with = append(with, address)
+	}
+	ctx, stop, err := mobula.Init(start, with...)
 	if err != nil {
 		t.Fatalf("open a session: %v", err)
 	}
 	// The context carries the session and no end: what the tests submit must not have a deadline by accident.
-	return context.WithoutCancel(ctx), stop
+	return context.WithoutCancel(ctx), func() { stop(); stopRemote() }
 }
 
 // Get waits for a ref and fails the test when there is no value.

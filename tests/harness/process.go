@@ -247,6 +247,7 @@ func serveNode(_ context.Context, input string, out io.Writer) error {
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	cfg.Cluster = cluster.Open
+	addGateway(&cfg)
 	if cfg.Durable {
 		cfg.Alone = cluster.OpenAlone
 	}
