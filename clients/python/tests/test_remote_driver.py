@@ -129,6 +129,7 @@ def test_large_values_pass_through_a_small_store_and_one_that_cannot_fit_is_refu
             mobula.put(bytes(40 * MIB))
         inner = mobula.get(mobula.put([bytes(MIB), mobula.put("inside")]))[1]
         assert mobula.get(inner) == "inside"
+        assert mobula.put(bytes(MIB)).future().result(SECONDS) == bytes(MIB)
 
 
 def test_a_copy_is_reused_while_it_has_a_view_and_a_timeout_includes_the_download(address: str) -> None:

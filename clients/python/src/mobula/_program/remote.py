@@ -29,8 +29,7 @@ def refuse_node_options(address: str, given: Mapping[str, Any]) -> None:
     """Raises ValueError for the arguments of ``init`` that a remote driver cannot honour."""
     if given.get("allow_multiple"):
         raise ValueError("allow_multiple is not supported: a process has one session. Use one process for each cluster.")
-    unset = (None, False, {})
-    refused = [name for name, value in given.items() if name not in _LOCAL_OPTIONS and not any(type(value) is type(u) and value == u for u in unset)]
+    refused = [name for name, value in given.items() if name not in _LOCAL_OPTIONS and not (value is None or value is False or value == {})]
     if refused:
         raise ValueError(f"When connecting to {address}, {', '.join(refused)} must not be provided: the cluster's nodes have their own settings.")
 

@@ -74,10 +74,13 @@ class RemoteStore:
 
     @contextlib.contextmanager
     def getting(self, ids: Sequence[bytes], timeout: float | None) -> Iterator[None]:
-        """Tells `open` on this thread how long it may wait, and which objects follow."""
+        """Tells `open` on this thread how long it may wait, and which objects follow.
+
+        A timeout of 0 only asks whether a value is ready, as after `mobula.wait` or in a future. It does not limit the download.
+        """
         get = self._get
         outer = get.deadline, get.ahead
-        get.deadline, get.ahead = None if timeout is None else time.monotonic() + timeout, deque(ids)
+        get.deadline, get.ahead = time.monotonic() + timeout if timeout and timeout > 0 else None, deque(ids)
         try:
             yield
         finally:
