@@ -359,7 +359,7 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@echo "==> send random types between the languages, with $(TYPE_SEEDS) seeds"
 	@go test -timeout 120m -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 	@tools/fuzz.sh $(FUZZ_TIME)
-	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test
+	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test remote-test
 	@PYTEST_ADDOPTS='-n $(TEST_JOBS) --dist loadfile' tools/conda-test.sh suite
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
@@ -398,6 +398,18 @@ $(CURDIR)/.venv-ray-clients/bin/python:
 	@echo "==> .venv-ray-clients: install Ray (once)"
 	@$(PYTHON) -m venv --clear .venv-ray-clients
 	@$@ $(PIP_INSTALL) 'ray[default,serve]==2.60.0' || { rm -rf .venv-ray-clients; exit 1; }
+
+.PHONY: remote-test
+remote-test: remote-test-python ## Run the suites of the clients through the gateway.
+
+.PHONY: remote-test-python
+remote-test-python: python ## Run the tests of the Python client with remote drivers: directly, and then with the connection cut and delayed.
+	@go build -o bin/cutproxy ./tests/cutproxy/cmd/cutproxy
+	@cd clients/python && for network in '' '$(CURDIR)/bin/cutproxy -cut-every 300ms -cut-bytes 8000000 -delay 1ms'; do \
+	  echo "==> pytest: through the gateway $$network"; \
+	  MOBULA_BINARY="$(CURDIR)/bin/mobula" PYTHONPATH=tests/remote ../../.venv/bin/python -m pytest -q -p through_gateway --network="$$network" \
+	    -m 'not slow and not check' --ignore tests/libraries || exit 1; \
+	done
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_PYTHON) ## Drive a node's HTTP port with Ray's own clients from PyPI. No Ray cluster is started.

@@ -1,0 +1,18 @@
+"""The tests that cannot apply to a remote driver, by reason. Each entry is a pattern for a file or a test below tests/."""
+
+NOT_REMOTE = {
+    "They test a part of the client without init: alone, against a fake node, or on a session that they open themselves.": [
+        "test_arrow_slices.py", "test_declared.py", "test_errors.py", "test_fast.py", "test_gen.py", "test_import_order.py",
+        "test_injected_interrupts_frames.py", "test_machine_limits.py", "test_moved_modules.py", "test_msgpack.py", "test_node_watchdog.py",
+        "test_session.py", "test_sizes.py", "test_store.py", "test_takeover.py", "test_values.py", "test_wire.py", "test_zygote.py",
+    ],
+    "They test commands or start nodes with commands, and then use the node's directory or its HTTP port.": [
+        "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions.py", "test_inspect.py",
+    ],
+    "They test the options of a node that init starts, which a remote driver refuses.": ["test_dashboard_options.py", "test_metrics_port.py"],
+    "They put each node and its driver into a network namespace.": ["test_random_programs.py", "test_advertised_address.py", "scenarios/*"],
+    "They expect the driver's pid in the state API, which has 0 for a driver on another machine.": [
+        "test_util_state.py::test_objects_are_listed", "test_util_state.py::test_nodes_workers_and_jobs_are_listed",
+    ],
+    "They connect through the gateway by themselves.": ["test_remote_driver.py"],
+}  # fmt: skip

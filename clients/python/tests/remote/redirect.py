@@ -1,0 +1,121 @@
+"""Turns every driver into a remote driver.
+
+A node that a test would start for itself becomes a node of ``mobula up``, and ``init`` connects to its gateway. The node shares the driver's
+variables and import path, as tests expect. test_remote_driver.py has the tests in which it does not.
+"""
+
+from __future__ import annotations
+
+import importlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Mapping
+from contextlib import ExitStack
+from typing import Any
+
+from mobula._program import hello
+from mobula._program.node import NodeProcess, StartError, find_binary
+from mobula._session.process import process
+
+init = importlib.import_module("mobula._program.init")
+
+NETWORK = "MOBULA_TEST_NETWORK"
+"""The command of a proxy between the relay and the gateway, without its target. It is empty for a direct connection."""
+RECORD = "MOBULA_TEST_RECORD"
+"""A file that gets the line "session" for each remote session, and the number of its cuts when it ends."""
+
+_FLAGS = {
+    "CPUs": "cpus", "GPUs": "gpus", "Memory": "memory", "StoreBytes": "store-bytes", "SpillDir": "spill-dir", "SpillBytes": "spill-bytes",
+    "MetricsPort": "metrics-port", "Listen": "listen",
+}  # fmt: skip
+
+
+def start_node(binary: str, settings: Mapping[str, Any], *, kept: bool = True, env: Mapping[str, str] | None = None) -> tuple[Any, NodeProcess]:
+    """Starts a node with a gateway. It stops when the returned socket closes."""
+    directory = tempfile.mkdtemp(prefix="mobula-node-")
+    join = settings.get("Join")
+    command = [binary, "join", join["Address"], "--token", join["Token"]] if join else [binary, "up"]
+    command += ["--dir", directory, "--dashboard-port", "0", "--log-level", "warn"]
+    command += [f"--{flag}={settings[name]}" for name, flag in _FLAGS.items() if name in settings]
+    command += [f"--resource={name}={amount}" for name, amount in settings.get("Resources", {}).items()]
+    command += [f"--labels={name}={value}" for name, value in settings.get("Labels", {}).items()]
+    lifeline, theirs = socket.socketpair()
+    variables = {name: value for name, value in os.environ.items() if name != NETWORK} | dict(env or {})
+    with theirs, tempfile.TemporaryFile() as banner:
+        started = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=banner, env=variables, process_group=0)
+        # The watcher outlives a killed driver. It is in the node's process group, which keeps the node's pid from being reused.
+        stop = 'kill "$0"; while kill -0 "$0"; do sleep 0.1; done; rm -rf "$1"'
+        watcher = f"exec 3<&0; (read -r _ <&3; {stop}) >/dev/null 2>&1 &"
+        subprocess.run(["sh", "-c", watcher, str(started.pid), directory], stdin=theirs, process_group=started.pid, check=True)
+        while not os.fstat(banner.fileno()).st_size:
+            if started.poll() is not None:
+                lifeline.close()
+                raise StartError(f"start a node: exit status {started.returncode}")
+            time.sleep(0.005)
+    return lifeline, NodeProcess(started, directory)
+
+
+def _record(line: str) -> None:
+    with open(os.environ[RECORD], "a") as file:
+        file.write(line + "\n")
+
+
+def _through_proxy(target: str, stack: ExitStack) -> str:
+    # The network outlasts a killed driver, so that the relay can report the driver's death.
+    command = ["sh", "-c", '(cat; sleep 10) | "$@"', "sh", *os.environ[NETWORK].split(), "-target", target]
+    proxy = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, start_new_session=True)
+    assert proxy.stdin is not None and proxy.stdout is not None
+
+    def stop(stdin: Any = proxy.stdin, stdout: Any = proxy.stdout) -> None:
+        with stdin, stdout:
+            print("count", file=stdin, flush=True)
+            _record(stdout.readline().strip())
+        os.killpg(proxy.pid, signal.SIGKILL)
+        proxy.wait()
+
+    stack.callback(stop)
+    return proxy.stdout.readline().strip()
+
+
+def install() -> None:
+    """Changes ``init`` and ``Cluster`` in this process."""
+    from mobula import cluster_utils
+
+    open_session, make_remote_hello = init._open, hello.make_remote_hello
+
+    def with_import_path(*arguments: Any) -> Any:
+        message = make_remote_hello(*arguments)
+        message.worker_env["MOBULA_DRIVER_PATH"] = os.pathsep.join(hello._import_path())
+        return message
+
+    def open_remotely(directory: str | None, settings: dict[str, object], *rest: Any) -> Any:
+        if directory is not None and (settings or not os.path.exists(f"{directory}/http-api.json")):
+            return open_session(directory, settings, *rest)
+        with ExitStack() as stack:
+            if directory is None:
+                lifeline, node = start_node(find_binary(), settings)
+                stack.callback(node.stop)
+                stack.callback(_cut, lifeline)
+                directory = node.directory
+            with open(f"{directory}/http-api.json") as file:
+                access = json.load(file)
+            target = access["url"].removeprefix("http://")
+            os.environ["RAY_AUTH_TOKEN"] = access["token"]
+            stack.callback(os.environ.pop, "RAY_AUTH_TOKEN", None)
+            context = open_session(f"ray://{_through_proxy(target, stack) if os.environ[NETWORK] else target}", {}, *rest)
+            _record("session")
+            stack.callback(process.node.stop)
+            process.node.stop = stack.pop_all().close
+        return context
+
+    init._open, hello.make_remote_hello, cluster_utils.start_node = open_remotely, with_import_path, start_node
+
+
+def _cut(lifeline: socket.socket) -> None:
+    with lifeline:
+        lifeline.shutdown(socket.SHUT_RDWR)  # A forked child of the driver may keep the socket open.
