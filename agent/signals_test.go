@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
 // envSignals makes this executable a program that does not end at the first signal.
@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 		_, _ = fmt.Println("started")
 		select {}
 	}
-	goleak.VerifyTestMain(m)
+	leakcheck.Main(m)
 }
 
 func TestSecondSignalEndsTheProcessAtOnce(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
 type server interface {
@@ -34,7 +34,7 @@ func open(ctx context.Context, cfg controlplane.Config) (server, error) {
 	return replica.Open(ctx, replica.Config{Config: cfg})
 }
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 // serve opens a control plane and serves it on a Unix socket, as a node does. The returned function stops both.
 func serve(t *testing.T, cfg controlplane.Config) (mobulav1.ControlPlaneServiceClient, func()) {

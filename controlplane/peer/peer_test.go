@@ -13,13 +13,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 // newMesh returns a mesh that answers a call with its payload and the first bytes of its body.
 func newMesh(t *testing.T, server string, dial func() net.Conn) *Mesh {

@@ -12,17 +12,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/mobula-dev/mobula/controlplane"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
 var verbose = flag.Bool("logs", false, "print what the servers log")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 const codeOK = mobulav1.ResultCode_RESULT_CODE_OK
 

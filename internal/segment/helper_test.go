@@ -8,8 +8,9 @@ import (
 	"sync"
 	"testing"
 
-	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
 // TestMain runs the other process of the tests that need two, or the tests, after which no goroutine may be left.
@@ -20,7 +21,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	goleak.VerifyTestMain(m)
+	leakcheck.Main(m)
 }
 
 // node is a Granter that grants up to a number of bytes at a time and remembers what it was told.

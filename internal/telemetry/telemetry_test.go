@@ -15,11 +15,11 @@ import (
 	"go.opentelemetry.io/otel"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 	"github.com/mobula-dev/mobula/tests/otlp"
 )
 
@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 	}
 	// Failures that tests bring about are not for the log.
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(error) {}))
-	goleak.VerifyTestMain(m)
+	leakcheck.Main(m)
 }
 
 // waitContext bounds a wait for what has to happen.

@@ -3,14 +3,14 @@ package stateapi
 import (
 	"testing"
 
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 // A gRPC client has goroutines before it connects. TestMain finds them if the client stays open.
 func TestAClosingNodeLeavesNoClientOpen(t *testing.T) {

@@ -16,12 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 // mutual returns a configuration that is good for both ends: one certificate, which signed itself and which both trust.
 func mutual(t testing.TB) *tls.Config {

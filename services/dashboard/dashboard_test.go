@@ -16,7 +16,6 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -26,9 +25,10 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/gateway/gatewaytest"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/record"
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 // markup is a name that would run a script if it were taken for HTML.
 const markup = `</script><!--<script><img src=x onerror=alert(1)>`

@@ -11,10 +11,11 @@ import (
 
 	collectorpb "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
-	"go.uber.org/goleak"
+
+	"github.com/mobula-dev/mobula/tests/leakcheck"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leakcheck.Main(m) }
 
 // batch returns a request with spans of one trace: parent and name of each, whose id is its place from 1.
 func batch(spans ...*tracepb.Span) *collectorpb.ExportTraceServiceRequest {
