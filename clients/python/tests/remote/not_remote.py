@@ -14,5 +14,7 @@ NOT_REMOTE = {
     "They expect the driver's pid in the state API, which has 0 for a driver on another machine.": [
         "test_util_state.py::test_objects_are_listed", "test_util_state.py::test_nodes_workers_and_jobs_are_listed",
     ],
+    "It limits the process whose pid the session reports, which is the relay.": ["test_util_state_logs.py::test_a_full_disk_stops_no_worker"],
+    "It counts the modules that are imported, and sitecustomize.py imports more.": ["test_api_lifecycle.py::test_import_is_light"],
     "They connect through the gateway by themselves.": ["test_remote_driver.py"],
 }  # fmt: skip
