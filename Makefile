@@ -469,6 +469,11 @@ bench-submissions: python ## Measure submissions through the Jobs API, on Mobula
 	@echo "==> tests/bench/submissions.py"
 	@.venv/bin/python tests/bench/submissions.py $(BENCH_FLAGS)
 
+.PHONY: bench-remote
+bench-remote: python ## Measure a remote driver on loopback, beside plain TCP and Ray Client.
+	@echo "==> tests/bench/remote.py"
+	@.venv/bin/python tests/bench/remote.py $(BENCH_FLAGS)
+
 .PHONY: bench-libraries
 bench-libraries: python .venv-libraries/built ## Run the benchmark of the libraries beside their peers, which are installed into .venv-ray-libraries.
 	@echo "==> tests/bench/libraries"
