@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/net/netutil"
+
 	"github.com/mobula-dev/mobula/internal/httproute"
 )
 
@@ -18,6 +20,8 @@ const (
 	DefaultDriverPort = 10001
 	// driverRequestTimeout limits a request to that port until it becomes a WebSocket.
 	driverRequestTimeout = 10 * time.Second
+	// driverConnectionsMax limits its connections. Further connections wait to be accepted.
+	driverConnectionsMax = 512
 )
 
 // driverPort serves only the route of remote drivers, with the checks and the certificate of the dashboard's port.
@@ -32,6 +36,7 @@ func serveDrivers(address string, config *tls.Config, routes http.Handler, log *
 	if err != nil {
 		return nil, err
 	}
+	listener = netutil.LimitListener(listener, driverConnectionsMax)
 	if config != nil {
 		listener = tls.NewListener(listener, config)
 	}
