@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -49,14 +50,14 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func check(t *testing.T, errs ...error) {
+func check(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func await(t *testing.T, what string, done func() bool) {
+func await(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(waitLimit); !done(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -66,7 +67,7 @@ func await(t *testing.T, what string, done func() bool) {
 }
 
 // shortDir returns a directory whose path leaves room for the name of a socket.
-func shortDir(t *testing.T) string {
+func shortDir(t testing.TB) string {
 	t.Helper()
 	dir := must(fixture.NodeDir())
 	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
@@ -75,7 +76,7 @@ func shortDir(t *testing.T) string {
 
 // cluster is a real node in this process, with its HTTP port and a gateway.
 type cluster struct {
-	t       *testing.T
+	t       testing.TB
 	dir     string
 	agent   *agent.Agent
 	access  httproute.Access
@@ -88,12 +89,13 @@ type cluster struct {
 }
 
 type options struct {
-	gateway  Config
-	api      httpapi.Config
-	fakeNode bool
+	gateway    Config
+	api        httpapi.Config
+	fakeNode   bool
+	storeBytes uint64
 }
 
-func startCluster(t *testing.T, o options) *cluster {
+func startCluster(t testing.TB, o options) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: shortDir(t)}
 	o.api.ClusterToken = clusterToken
@@ -114,7 +116,7 @@ func startCluster(t *testing.T, o options) *cluster {
 		return service, err
 	}
 	c.agent = must(agent.Open(t.Context(), agent.Config{
-		Dir: c.dir, CPUs: 1, GPUs: new(int), StoreBytes: 32 << 20, MemoryThreshold: 1, Logger: slog.New(slog.NewTextHandler(c, nil)),
+		Dir: c.dir, CPUs: 1, GPUs: new(int), StoreBytes: cmp.Or(o.storeBytes, 32<<20), MemoryThreshold: 1, Logger: slog.New(slog.NewTextHandler(c, nil)),
 		Dashboard: dashboardconfig.Settings{Serve: true}, OpenDashboard: o.api.Opener(dashboard.OpenBehind, []httproute.Open{open}),
 	}))
 	t.Cleanup(func() { check(t, c.agent.Close()) })
@@ -183,12 +185,12 @@ func (c *cluster) createToken(role httproute.Role, lifetime time.Duration) httpa
 // peer is the end of a session that a test plays: a driver, or a fake node.
 type peer struct {
 	*wire.Conn
-	t       *testing.T
+	t       testing.TB
 	dir     string // the relay's
 	notices []*mobulav1.Notice
 }
 
-func newPeer(t *testing.T, socket net.Conn) *peer {
+func newPeer(t testing.TB, socket net.Conn) *peer {
 	t.Helper()
 	check(t, socket.SetDeadline(time.Now().Add(2*waitLimit)))
 	p := &peer{Conn: wire.NewConn(socket, 0), t: t}
@@ -206,7 +208,7 @@ func (c *cluster) acceptSession() (*peer, *mobulav1.Hello) {
 }
 
 // connect starts a relay, and connects to it as a driver.
-func connect(t *testing.T, cfg relay.Config) *peer {
+func connect(t testing.TB, cfg relay.Config) *peer {
 	t.Helper()
 	r, err := relay.Open(t.Context(), cfg)
 	check(t, err)
@@ -233,7 +235,7 @@ func (p *peer) hello() *mobulav1.Hello {
 }
 
 // openSession returns a driver whose session is open.
-func openSession(t *testing.T, cfg relay.Config) *peer {
+func openSession(t testing.TB, cfg relay.Config) *peer {
 	t.Helper()
 	d := connect(t, cfg)
 	d.send(mobulav1.FrameKind_FRAME_KIND_HELLO, d.hello())
@@ -273,7 +275,7 @@ func expect[M any, P interface {
 	}
 }
 
-func wantError(t *testing.T, got *mobulav1.ErrorValue, kind mobulav1.ErrorKind, says string) {
+func wantError(t testing.TB, got *mobulav1.ErrorValue, kind mobulav1.ErrorKind, says string) {
 	t.Helper()
 	if got.GetKind() != kind || !strings.Contains(got.GetMessage(), says) {
 		t.Errorf("got %v, want %v and %q", got, kind, says)
@@ -290,7 +292,7 @@ func (p *peer) wantGoodbye(kind mobulav1.ErrorKind, says string) {
 }
 
 // wantRefusal wants a relay not to start.
-func wantRefusal(t *testing.T, cfg relay.Config, kind mobulav1.ErrorKind, says string) {
+func wantRefusal(t testing.TB, cfg relay.Config, kind mobulav1.ErrorKind, says string) {
 	t.Helper()
 	_, err := relay.Open(t.Context(), cfg)
 	closed, ok := errors.AsType[*link.ClosedError](err)

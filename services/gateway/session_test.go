@@ -238,3 +238,16 @@ func TestHelloDescribesTheNodesMachine(t *testing.T) {
 		}
 	}
 }
+
+func BenchmarkUpload(b *testing.B) {
+	const size = 256 << 20
+	d, data := openSession(b, startCluster(b, options{storeBytes: 4 * size}).config()), randomBytes(size)
+	b.SetBytes(size)
+	b.ReportAllocs()
+	for i := uint64(0); b.Loop(); i++ {
+		object := binary.BigEndian.AppendUint64(make([]byte, 12), i)
+		value := &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: d.write(data).GetSegment(), Size: size}}
+		d.send(mobulav1.FrameKind_FRAME_KIND_PUT, &mobulav1.Put{ObjectId: object, Value: link.Encode(value)})
+		d.send(mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: object})
+	}
+}

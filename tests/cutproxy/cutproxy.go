@@ -55,10 +55,14 @@ func Start(cfg Config) (*Proxy, error) {
 			if err != nil {
 				return
 			}
-			p.running.Go(func() { p.serve(client, rand.New(rand.NewPCG(cfg.Seed, number))) })
+			p.running.Go(func() { p.serve(client, seeded(cfg.Seed, number)) })
 		}
 	})
 	return p, nil
+}
+
+func seeded(seed, number uint64) *rand.Rand {
+	return rand.New(rand.NewPCG(seed, number)) //nolint:gosec // A schedule must be repeatable.
 }
 
 // Address returns the proxy's host:port.
@@ -76,7 +80,7 @@ func (p *Proxy) Cut() {
 	}
 }
 
-// SetDown(true) cuts all connections, and closes new ones at once until SetDown(false).
+// SetDown says whether the network is down. While it is, the proxy has no connections, and closes new ones at once.
 func (p *Proxy) SetDown(down bool) {
 	p.mu.Lock()
 	p.down = down
@@ -120,7 +124,7 @@ func (p *Proxy) serve(client net.Conn, random *rand.Rand) {
 		defer time.AfterFunc(time.Duration(random.Int64N(2*int64(p.cfg.CutEvery))), func() { p.cut(c) }).Stop()
 	}
 	var back sync.WaitGroup
-	other := rand.New(rand.NewPCG(random.Uint64(), 0))
+	other := seeded(random.Uint64(), 0)
 	back.Go(func() { p.copy(c, client, server, other) })
 	p.copy(c, server, client, random)
 	back.Wait()

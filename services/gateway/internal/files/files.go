@@ -118,7 +118,7 @@ func extract(root *os.Root, h *tar.Header, content io.Reader) error {
 		if err != nil {
 			return err
 		}
-		_, err = io.Copy(f, content) //nolint:gosec // The caller has checked the size.
+		_, err = io.Copy(f, content)
 		return errors.Join(err, f.Close())
 	default:
 		return errors.New("it is a special file")

@@ -62,11 +62,12 @@ func TestABadArchiveLeavesNothing(t *testing.T) {
 				}
 			}
 			compressed := gzip.NewWriter(&archive)
-			if _, err := compressed.Write(plain.Bytes()); errors.Join(err, compressed.Close()) != nil {
+			_, err := compressed.Write(plain.Bytes())
+			if err := errors.Join(err, compressed.Close()); err != nil {
 				t.Fatal(err)
 			}
 			parent := t.TempDir()
-			err := Unpack(&archive, filepath.Join(parent, "copy"))
+			err = Unpack(&archive, filepath.Join(parent, "copy"))
 			if left, _ := os.ReadDir(parent); err == nil || !strings.Contains(err.Error(), c.says) || len(left) > 0 {
 				t.Errorf("got %v, and %v is left", err, left)
 			}

@@ -322,8 +322,8 @@ func (l *Link) onAck(text []byte) error {
 }
 
 func (l *Link) onChunk(chunk []byte, to Receiver) error {
-	if l.open.Err() != nil {
-		return nil
+	if l.Reason() != nil {
+		return nil //nolint:nilerr // A closed link drops what still arrives.
 	}
 	err := eachFrame(chunk, to.Frame)
 	to.Flush()
