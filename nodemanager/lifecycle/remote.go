@@ -55,8 +55,17 @@ func (l *Machine) Declined(t *Task, now int64) (queued bool) {
 		l.fail(t, stopped)
 		return false
 	}
-	l.sched.Requeue(&t.Sched, true, false, now)
+	l.requeueForwarded(t)
 	return true
+}
+
+// requeueForwarded puts a task that was forwarded at the front of its queue. Its Spec may have got another queue in the meantime, and
+// nothing serves the earlier one.
+func (l *Machine) requeueForwarded(t *Task) {
+	if !t.Sched.Class.Suspect() {
+		t.Sched.Class = t.Spec.Queue
+	}
+	l.sched.Requeue(&t.Sched, true, false, l.now)
 }
 
 // RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that is queued again uses up
@@ -82,7 +91,7 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 				t.retries--
 			}
 			l.nextAttempt(t, cause)
-			l.sched.Requeue(&t.Sched, true, false, now)
+			l.requeueForwarded(t)
 		}
 	}
 	actors := x.actors
