@@ -216,7 +216,7 @@ func (w *world) schedule(e scheduler.Effect) {
 		p.inbox = append(p.inbox, func() { w.giveBack(p, e.Lane) })
 	case scheduler.WakeAt:
 		w.after(e.Time-w.now, func() { w.s.Tick(w.now) })
-	case scheduler.Infeasible, scheduler.Unplaceable, scheduler.BlockedByReservations, scheduler.StartFailed, scheduler.Warn, scheduler.Spillback:
+	case scheduler.Infeasible, scheduler.Unplaceable, scheduler.BlockedByReservations, scheduler.StartFailed, scheduler.Warn, scheduler.Spillback, scheduler.Overdue:
 	}
 }
 

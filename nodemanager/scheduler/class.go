@@ -87,8 +87,10 @@ type Class struct {
 	infeasible bool // this node can never run the class, so it is in no ring and delays no other class
 	forgotten  bool // no more tasks will be submitted
 
-	watched bool  // the class is in Scheduler.watched
-	checkAt int64 // when to check its backlog next
+	watched        bool  // the class is in Scheduler.watched
+	overdueReports uint8 // consecutive Overdue effects, up to overdueDoublingsMax
+	checkAt        int64 // when to check its backlog next
+	checkAbove     int   // its backlog is checked before that time if its queue gets longer than this
 
 	ringLinks links[Class] // in the job's ring while the queue is not empty
 }

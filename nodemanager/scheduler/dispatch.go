@@ -35,7 +35,7 @@ func (s *Scheduler) dispatch(now int64) {
 // tasks have already been dispatched.
 func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if c.infeasible {
-		if s.spillback && !c.watched {
+		if s.spillback && c.needsWatch() {
 			s.watch(c, now)
 		}
 		return

@@ -67,7 +67,7 @@
 // Spillback reports classes with a backlog: tasks that the node cannot run, or cannot start within SpillbackAfterNs. TakeBacklog removes
 // such tasks so that the caller can forward them. This node remains their owner, and Requeue brings back a task that a remote node lost.
 // Capacity tells how many tasks this node can accept from other nodes. The classes of accepted tasks have Spec.LocalOnly set, so they
-// are not forwarded again.
+// are not forwarded again. If they turn out to wait, the effect Overdue reports that, and the caller may return them to their owner.
 //
 // # Workers
 //

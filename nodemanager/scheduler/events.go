@@ -30,7 +30,11 @@ func (s *Scheduler) enqueue(t *Task, front bool) {
 func (s *Scheduler) dequeue(t *Task) {
 	c := t.Class
 	c.queue.remove(t)
-	if c.queue.n == 0 && !c.infeasible {
+	if c.queue.n > 0 {
+		return
+	}
+	c.checkAbove = 0
+	if !c.infeasible {
 		c.job.ring.remove(c)
 		if c.job.ring.n == 0 {
 			s.ring.remove(c.job)

@@ -141,7 +141,7 @@ func (s *Scheduler) offer(l *Lane) {
 func (s *Scheduler) fill(c *Class, now int64) {
 	s.pipeline(c, now)
 	s.dispatchIfReleased(now)
-	if s.spillback && c.queue.n > 0 && !c.watched {
+	if s.spillback && c.needsWatch() {
 		s.watch(c, now)
 	}
 }

@@ -60,6 +60,7 @@ func (m *machine) addJob(set *resource.Set) {
 		running *resource.Request
 		kind    Kind
 		actor   bool
+		ofPeer  bool
 	}{
 		{request: resource.Request{CPUs: resource.Unit}, kind: Shared},
 		{request: resource.Request{CPUs: resource.Unit}, kind: Shared},
@@ -72,6 +73,8 @@ func (m *machine) addJob(set *resource.Set) {
 		{request: resource.Request{CPUs: resource.Unit}, running: &resource.Request{}, kind: Shared, actor: true},
 		{request: resource.Request{CPUs: resource.Unit / 2}, kind: Isolated, actor: true},
 		{request: resource.Request{Custom: map[string]int64{"robot": resource.Unit}}, kind: Shared}, // which other nodes have
+		{request: resource.Request{CPUs: resource.Unit}, kind: Shared, ofPeer: true},
+		{request: resource.Request{CPUs: resource.Unit}, kind: Isolated, ofPeer: true},
 	} {
 		shape, err := set.Shape(spec.request)
 		if err != nil {
@@ -83,7 +86,9 @@ func (m *machine) addJob(set *resource.Set) {
 				m.t.Fatal(err)
 			}
 		}
-		m.classes = append(m.classes, m.s.Class(j, Spec{Function: uint64(i), Shape: shape, Running: running, Kind: spec.kind, Actor: spec.actor}))
+		m.classes = append(m.classes, m.s.Class(j, Spec{
+			Function: uint64(i), Shape: shape, Running: running, Kind: spec.kind, Actor: spec.actor, LocalOnly: spec.ofPeer, Forwarded: spec.ofPeer,
+		}))
 	}
 }
 

@@ -197,6 +197,8 @@ func (o *oracle) apply(e Effect) {
 	case BlockedByReservations:
 	case Spillback:
 		o.spillbackReported(e.Class)
+	case Overdue:
+		o.overdueReported(e.Class)
 	case Unplaceable:
 		if !o.unplaceable(e.Task.Class) {
 			o.t.Fatalf("the node can run task %d", e.Task.Record)

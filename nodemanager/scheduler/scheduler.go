@@ -45,8 +45,10 @@ type Config struct {
 	ReserveAfterNs int64
 	// SpillbackAfterNs is the expected wait beyond which a task may be forwarded to another node; default 10 ms.
 	SpillbackAfterNs int64
-	// SpillbackEveryNs is the minimum interval between two Spillback effects for one class; default 50 ms.
+	// SpillbackEveryNs is the interval between the Spillback effects for a backlog that stays; default 50 ms.
 	SpillbackEveryNs int64
+	// OverdueCheckNs is the interval at which queued tasks of other nodes are checked for the effect Overdue; default 10 ms.
+	OverdueCheckNs int64
 }
 
 // defaults fills the zero fields.
@@ -66,6 +68,7 @@ func (c *Config) defaults() {
 	set(&c.ReserveAfterNs, second)
 	set(&c.SpillbackAfterNs, 10*millisecond)
 	set(&c.SpillbackEveryNs, 50*millisecond)
+	set(&c.OverdueCheckNs, 10*millisecond)
 }
 
 func set[T int | int64](field *T, value T) {
@@ -84,7 +87,7 @@ func (c *Config) validate() error {
 		{"StartBackoffNs", c.StartBackoffNs}, {"StartBackoffMaxNs", c.StartBackoffMaxNs}, {"IdleTimeoutNs", c.IdleTimeoutNs},
 		{"PipelineTargetNs", c.PipelineTargetNs}, {"MaxDepth", int64(c.MaxDepth)}, {"RevokeAfterNs", c.RevokeAfterNs},
 		{"MaxZeroResourceLanes", int64(c.MaxZeroResourceLanes)}, {"IdleGroups", int64(c.IdleGroups)},
-		{"SpillbackAfterNs", c.SpillbackAfterNs}, {"SpillbackEveryNs", c.SpillbackEveryNs},
+		{"SpillbackAfterNs", c.SpillbackAfterNs}, {"SpillbackEveryNs", c.SpillbackEveryNs}, {"OverdueCheckNs", c.OverdueCheckNs},
 	} {
 		if f.value < 0 {
 			return fmt.Errorf("scheduler config: %s is negative", f.name)
@@ -128,6 +131,9 @@ const (
 	// removes them for forwarding. The effect is emitted when the backlog appears and every SpillbackEveryNs while it lasts, but only if
 	// SetSpillback has enabled it.
 	Spillback
+	// Overdue: Class has forwarded tasks that lack resources and will not start soon. Class.Surplus lists the tasks that their owners may
+	// recall. The effect is repeated at growing intervals while there are such tasks, but only if SetSpillback has enabled it.
+	Overdue
 )
 
 // String returns the name of the kind.
@@ -155,6 +161,8 @@ func (k EffectKind) String() string {
 		return "warn"
 	case Spillback:
 		return "spillback"
+	case Overdue:
+		return "overdue"
 	default:
 		return "unknown effect"
 	}

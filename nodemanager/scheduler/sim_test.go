@@ -36,6 +36,7 @@ type sim struct {
 	refuse  func(start int) bool // which starts of workers fail; nil is none
 	onDone  func(*simTask)
 	backlog func(*Class)
+	overdue func(*Class)
 }
 
 type simTask struct {
@@ -177,6 +178,8 @@ func (m *sim) apply(e Effect) {
 			m.t.Fatalf("a node that is alone has a backlog")
 		}
 		m.backlog(e.Class)
+	case Overdue:
+		m.overdue(e.Class)
 	case Warn, BlockedByReservations:
 	default:
 		m.t.Fatalf("unknown effect %v", e.Kind)

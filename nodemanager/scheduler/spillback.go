@@ -10,8 +10,12 @@ import (
 // Spillback is based on one estimate: how many tasks of a class this node will have started within SpillbackAfterNs. Queued tasks beyond
 // that number are the Backlog, and may be forwarded. If fewer tasks are queued, the difference is the Capacity for tasks of other nodes.
 //
-// While spillback is enabled, each class with queued tasks is watched. Its backlog is checked when watching starts and then periodically
-// in Tick. The cost of an event therefore does not depend on the queue length, and a single node does no extra work.
+// While spillback is enabled, each class with queued tasks is watched. Its backlog is checked when watching starts, when its queue grows
+// beyond the last estimate, and periodically in Tick. The cost of an event therefore does not depend on the queue length, and a single
+// node does no extra work.
+//
+// The estimate is wrong if tasks take longer than those before them. A class of forwarded tasks is therefore watched too. If such tasks
+// will not start soon, the effect Overdue lets the caller tell their owner, which may recall them.
 
 // SetSpillback records whether other nodes may take tasks. While it is off, the scheduler emits no Spillback effects and sets no timers
 // for them.
@@ -30,7 +34,7 @@ func (s *Scheduler) SetSpillback(on bool) {
 	}
 	for _, j := range s.jobs {
 		for _, c := range j.ordered {
-			if c.queue.n > 0 && c.forwardable() {
+			if c.queue.n > 0 && (c.forwardable() || c.recallable()) {
 				c.watched, c.checkAt = true, 0
 				s.watched = append(s.watched, c)
 			}
@@ -47,28 +51,33 @@ func (s *Scheduler) SetSpillback(on bool) {
 // judging by the mean run time. A class may have no mean yet, or no unblocked lane. Once such a class has gone unserved for
 // SpillbackAfterNs, its backlog is all tasks for which no worker is starting.
 func (s *Scheduler) Backlog(c *Class, now int64) int {
-	switch {
-	case !c.forwardable():
+	if !c.forwardable() {
 		return 0
-	case c.infeasible:
-		return c.queue.n
-	default:
-		return s.excess(c, now)
 	}
+	return s.excess(c, now)
 }
 
-// excess computes the backlog of a class that this node can run.
+// excess computes the backlog of a class, whether or not its tasks may be forwarded.
 func (s *Scheduler) excess(c *Class, now int64) int {
 	if c.queue.n == 0 {
 		return 0
 	}
-	soon := s.awaitingWorkers(c)
-	if c.runs > 0 && c.running > 0 && !c.spec.Actor {
-		soon += s.upcomingStarts(c, now)
-	} else if now-min(c.since, now) < s.cfg.SpillbackAfterNs {
+	return max(0, c.queue.n-s.startingSoon(c, now))
+}
+
+// startingSoon returns how many queued tasks of a class this node will have started within SpillbackAfterNs. While it is too early to
+// tell, it returns math.MaxInt.
+func (s *Scheduler) startingSoon(c *Class, now int64) int {
+	switch {
+	case c.infeasible:
 		return 0
+	case c.runs > 0 && c.running > 0 && !c.spec.Actor:
+		return s.awaitingWorkers(c) + s.upcomingStarts(c, now)
+	case now-min(c.since, now) < s.cfg.SpillbackAfterNs:
+		return math.MaxInt
+	default:
+		return s.awaitingWorkers(c)
 	}
-	return max(0, c.queue.n-soon)
 }
 
 // skippedMax bounds how many tasks TakeBacklog leaves at the front of a queue, because it steps over them one by one under the node's
@@ -81,6 +90,8 @@ const skippedMax = 256
 // It takes the oldest tasks of the backlog, and leaves those that will start locally soon (up to skippedMax) at the front. Tasks thus
 // start roughly in order across nodes. If it took the newest tasks, a program that reads results in order would wait for this node while
 // later results pile up in memory.
+//
+// If it takes the whole backlog, the next backlog is reported without the pause of SpillbackEveryNs.
 func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
 	backlog := s.Backlog(c, now)
 	if n = min(n, backlog); n <= 0 {
@@ -97,24 +108,54 @@ func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
 		t.state = Idle
 		tasks[i], t = t, next
 	}
+	if n == backlog && c.watched {
+		c.checkAbove, c.checkAt = c.queue.n, min(c.checkAt, now+s.cfg.SpillbackAfterNs)
+		s.wakeAt(c.checkAt)
+	}
 	s.dispatchIfReleased(now)
 	return tasks
 }
 
-// Capacity returns how many more tasks of a class could start on this node now, using free resources that no queued task will get. For
-// short tasks it is enough to keep the node busy for SpillbackAfterNs, so that more can be in flight while these run. It does not
-// account for tasks that other nodes were invited to send and that have not arrived.
+// Capacity returns how many more tasks of a class could start on this node now, using free resources that no queued task will get. It
+// adds the tasks that the class's lanes start within SpillbackAfterNs, so that a lane does not idle while its next task is in flight. It
+// does not account for tasks that other nodes were invited to send and that have not arrived.
 func (s *Scheduler) Capacity(c *Class, now int64) int {
 	if c.infeasible || c.job.gone || s.reserve.forbids(s.ledger, c) || s.excess(c, now) > 0 {
 		return 0
 	}
 	lanes, contested := s.openableLanes(c, now)
 	room := lanes * s.startsPerLane(c, 0)
-	if c.runs > 0 && !c.spec.Actor && c.nsPerTask() <= s.cfg.SpillbackAfterNs && !contested {
+	switch {
+	case c.runs == 0 || c.spec.Actor || contested:
+	case c.nsPerTask() <= s.cfg.SpillbackAfterNs:
 		room += s.upcomingStarts(c, now)
+	case !c.noPipeline: // A report is used for longer than one run, so this is the average over time.
+		room += int(int64(lanes+c.running) * s.cfg.SpillbackAfterNs / c.nsPerTask())
 	}
 	return max(0, room-c.queue.n)
 }
+
+// Concurrency returns how many lanes a class has, and how many more it could open with resources that no other class waits for.
+func (s *Scheduler) Concurrency(c *Class, now int64) (open, openable int) {
+	if !c.infeasible && !c.job.gone && !s.reserve.forbids(s.ledger, c) {
+		openable, _ = s.openableLanes(c, now)
+	}
+	return len(c.lanes.lanes), openable
+}
+
+// Surplus returns the queued tasks of a class for which no resources are free, the newest first, and at most limit of them. They stay
+// queued. A task that lacks only a worker is not among them, because another node may need as long to start one.
+func (c *Class) Surplus(limit int) []*Task {
+	tasks := make([]*Task, min(limit, c.surplus()))
+	t := c.queue.last
+	for i := range tasks {
+		tasks[i], t = t, t.prev
+	}
+	return tasks
+}
+
+// surplus counts the queued tasks of a class for which no resources are free.
+func (c *Class) surplus() int { return c.queue.n - c.countFitting(c.queue.n) }
 
 // Observe records that a task of a class ran on another node for runNs nanoseconds.
 func (s *Scheduler) Observe(c *Class, runNs int64) { c.observe(clampRunTime(runNs), &s.cfg) }
@@ -136,23 +177,55 @@ func (c *Class) forwardable() bool {
 	return !c.spec.LocalOnly && (!c.Suspect() || c.infeasible)
 }
 
-// watch starts watching a class that has queued tasks, and checks its backlog.
+// recallable reports whether the owners of a class's tasks may take them back to run them elsewhere.
+func (c *Class) recallable() bool { return c.spec.Forwarded && !c.spec.Actor && !c.Suspect() }
+
+// needsWatch reports whether watch must be called for a class after its queue has changed.
+func (c *Class) needsWatch() bool { return c.queue.n > 0 && (!c.watched || c.queue.n > c.checkAbove) }
+
+// watch starts watching a class that has queued tasks, unless it is watched already. If its tasks may be forwarded, it checks the backlog.
 func (s *Scheduler) watch(c *Class, now int64) {
-	if c.forwardable() {
+	if !c.forwardable() && !c.recallable() {
+		return
+	}
+	first := !c.watched
+	if first {
 		c.watched = true
 		s.watched = append(s.watched, c)
+	}
+	switch c.checkAbove = math.MaxInt; {
+	case c.forwardable():
 		s.checkClassBacklog(c, now)
+	case first:
+		c.overdueReports, c.checkAt = 0, now+s.cfg.OverdueCheckNs
+		s.wakeAt(c.checkAt)
 	}
 }
 
 // checkClassBacklog emits Spillback if a class has a backlog, and schedules the next check.
 func (s *Scheduler) checkClassBacklog(c *Class, now int64) {
 	c.since = min(c.since, now)
-	if s.Backlog(c, now) > 0 {
+	if c.checkAbove = s.startingSoon(c, now); c.queue.n > c.checkAbove {
 		s.emit(Effect{Kind: Spillback, Class: c})
-		c.checkAt = now + s.cfg.SpillbackEveryNs
+		c.checkAbove, c.checkAt = math.MaxInt, now+s.cfg.SpillbackEveryNs
 	} else if c.checkAt = c.since + s.cfg.SpillbackAfterNs; c.checkAt <= now {
 		c.checkAt = now + s.cfg.SpillbackAfterNs
+	}
+	s.wakeAt(c.checkAt)
+}
+
+// overdueDoublingsMax is how often the interval between the Overdue effects of a class doubles.
+const overdueDoublingsMax = 4
+
+// checkOverdue emits Overdue if forwarded tasks lack resources and will not start soon, and schedules the next check.
+func (s *Scheduler) checkOverdue(c *Class, now int64) {
+	c.checkAt = now + s.cfg.OverdueCheckNs
+	if c.surplus() > 0 && s.excess(c, now) > 0 {
+		s.emit(Effect{Kind: Overdue, Class: c})
+		c.checkAt = now + s.cfg.OverdueCheckNs<<c.overdueReports
+		c.overdueReports = min(c.overdueReports+1, overdueDoublingsMax)
+	} else {
+		c.overdueReports = 0
 	}
 	s.wakeAt(c.checkAt)
 }
@@ -165,8 +238,10 @@ func (s *Scheduler) checkBacklog(now int64) {
 			s.wakeAt(c.checkAt)
 		case c.queue.n == 0:
 			c.watched = false
-		default:
+		case c.forwardable():
 			s.checkClassBacklog(c, now)
+		default:
+			s.checkOverdue(c, now)
 		}
 		return !c.watched
 	})

@@ -150,6 +150,64 @@ func TestSpillbackIsReportedWhileABacklogLasts(t *testing.T) {
 	}
 }
 
+// TestANewBacklogIsReportedByTheEventThatCausesIt: while other nodes take every backlog, no long task waits for a timer.
+func TestANewBacklogIsReportedByTheEventThatCausesIt(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		const length = time.Second
+		size := rapid.IntRange(0, 4).Draw(t, "cpus")
+		m := newSim(t, Config{}, cpus(float64(size)))
+		c := m.class(m.s.NewJob(nil), 1, Shared, cpus(1))
+		if size > 0 {
+			m.measure(c, length)
+		}
+		m.s.SetSpillback(true)
+		for range rapid.IntRange(1, 30).Draw(t, "tasks") {
+			m.now += rapid.Int64Range(0, millisecond).Draw(t, "pause")
+			m.s.Submit(&Task{Class: c}, 0, m.now)
+			if slices.ContainsFunc(m.s.Effects(), func(e Effect) bool { return e.Kind == Spillback }) {
+				m.s.TakeBacklog(c, c.Queued(), m.now)
+			}
+			if c.Queued() > 0 {
+				t.Fatalf("%d tasks wait for a Tick", c.Queued())
+			}
+		}
+	})
+}
+
+func TestForwardedTasksAreOverdueOnlyIfTheyLackResources(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name  string
+		tasks int
+		want  []time.Duration // in milliseconds
+	}{
+		{name: "they wait for workers", tasks: 4},
+		{name: "one waits for a CPU", tasks: 5, want: []time.Duration{10, 20, 40, 80, 160, 320, 480}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			m := newSim(t, Config{MaxStarting: 1}, cpus(4))
+			spec := m.class(m.s.NewJob(nil), 1, Isolated, cpus(1)).Spec()
+			spec.LocalOnly, spec.Forwarded = true, true
+			c := m.s.Class(m.s.jobs[0], spec)
+			var told []time.Duration
+			m.overdue = func(*Class) { told = append(told, time.Duration(m.now/millisecond)) }
+			m.s.SetSpillback(true)
+			for range test.tasks {
+				m.submit(c, time.Hour)
+			}
+			m.run(600 * time.Millisecond)
+			if !slices.Equal(told, test.want) {
+				t.Errorf("overdue at %d ms, want %d", told, test.want)
+			}
+			if open, openable := m.s.Concurrency(c, m.now); open != 4 || openable != 0 {
+				t.Errorf("%d lanes are open, and %d more could be", open, openable)
+			}
+		})
+	}
+}
+
 func TestSpillbackIsReportedBeforeUnplaceable(t *testing.T) {
 	t.Parallel()
 	m := newSim(t, Config{}, cpus(1))
@@ -256,6 +314,7 @@ func TestCapacityCountsTasksThatCouldStartNow(t *testing.T) {
 	}{
 		{name: "a free node", min: 4, max: 4},
 		{name: "long tasks", mean: time.Second, min: 4, max: 4},
+		{name: "tasks of which two end within 10 ms", mean: 20 * time.Millisecond, min: 6, max: 6},
 		{name: "short tasks", mean: time.Millisecond, min: 40, max: 48},
 		{name: "beside running ones", here: []load{{1, time.Second, 3}}, min: 1, max: 1},
 		{name: "behind a queue", here: []load{{1, time.Second, 9}}},
@@ -337,6 +396,7 @@ func (o *oracle) unplaceable(c *Class) bool {
 func (o *oracle) waits(c *Class) {
 	if len(o.queues[c]) == 0 {
 		o.served[c] = o.now
+		delete(o.toldAt, c) // A new backlog is reported at once.
 	}
 }
 
@@ -350,6 +410,30 @@ func (o *oracle) spillbackReported(c *Class) {
 		o.t.Fatalf("told again after %d ns", o.now-last)
 	}
 	o.toldAt[c] = o.now
+}
+
+func (o *oracle) overdueReported(c *Class) {
+	o.t.Helper()
+	if !o.spillback || !c.spec.Forwarded || len(o.queues[c]) <= o.freeCPUs() || o.backlogMax(c) == 0 {
+		o.t.Fatalf("class %v is overdue with %d queued tasks, of which %d fit", c.spec, len(o.queues[c]), o.freeCPUs())
+	}
+}
+
+// freeCPUs is how many more forwarded tasks fit, because each needs one CPU and nothing else.
+func (o *oracle) freeCPUs() int { return int(max(0, o.free()[resource.CPU]) / resource.Unit) }
+
+// recall takes tasks out of a class of forwarded tasks, and checks that they are the newest of those that do not fit.
+func (m *machine) recall(c *Class, limit int) {
+	queue := m.queues[c]
+	want := slices.Clone(queue[len(queue)-min(limit, max(0, len(queue)-m.freeCPUs())):])
+	slices.Reverse(want)
+	got := c.Surplus(limit)
+	if !slices.Equal(got, want) {
+		m.t.Fatalf("the surplus has %d of %d queued tasks, want the last %d", len(got), len(queue), len(want))
+	}
+	for _, t := range got {
+		m.cancel(t)
+	}
 }
 
 // backlogMax counts the tasks of a queue that will wait for 10 ms or more: it lets time pass, lane by lane.
@@ -396,6 +480,9 @@ func (m *machine) takeBacklog(c *Class, n int) {
 		limit = 0
 	}
 	queue := m.queues[c]
+	if backlog := m.s.Backlog(c, m.now); backlog > 0 && n >= backlog {
+		delete(m.toldAt, c)
+	}
 	tasks := m.s.TakeBacklog(c, n, m.now)
 	if len(tasks) > min(n, limit) || m.unplaceable(c) && len(tasks) < min(n, len(queue)) {
 		m.t.Fatalf("%d of %d tasks are taken, %d were asked for, at most %d are a backlog", len(tasks), len(queue), n, limit)
@@ -426,6 +513,9 @@ func (m *machine) spillbackActions() map[string]func(*rapid.T) {
 		},
 		"take backlog": func(t *rapid.T) {
 			some(t, "class", m.classes, func(c *Class) { m.takeBacklog(c, rapid.IntRange(0, 5).Draw(t, "n")) })
+		},
+		"recall": func(t *rapid.T) {
+			some(t, "class", only(m.classes, (*Class).recallable), func(c *Class) { m.recall(c, rapid.IntRange(0, 5).Draw(t, "limit")) })
 		},
 		"observe": func(t *rapid.T) {
 			some(t, "class", m.classes, func(c *Class) { m.s.Observe(c, rapid.SampledFrom([]int64{-1, 1_000, 3_000_000}).Draw(t, "run")) })

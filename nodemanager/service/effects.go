@@ -95,6 +95,8 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 		}
 	case scheduler.Spillback:
 		n.spillback.forwardExcess(e.Class)
+	case scheduler.Overdue:
+		n.spillback.reportOverdue(e.Class)
 	case scheduler.Unplaceable:
 		n.spillback.onUnplaceable(e.Task)
 	case scheduler.BlockedByReservations:

@@ -46,7 +46,7 @@ func open(t testing.TB, change ...func(*Config)) *world {
 	cfg := Config{
 		NodeID: id.Node{1}, Epoch: 1, Hostname: "here", Build: "test", Secret: secret, CPUs: 1,
 		Resources:  resource.Request{CPUs: unit, GPUs: unit, Memory: 1 << 30, Custom: map[string]int64{"pump": 2 * unit}},
-		Scheduler:  scheduler.Config{RevokeAfterNs: int64(time.Hour), WarmWorkers: -1, PipelineTargetNs: 1},
+		Scheduler:  scheduler.Config{RevokeAfterNs: int64(time.Hour), OverdueCheckNs: int64(time.Hour), WarmWorkers: -1, PipelineTargetNs: 1},
 		StoreBytes: 64 << 20, ControlPlane: w.control, Logger: slog.New(slog.DiscardHandler),
 		Memory: oom.Config{Source: new(fakeMemory)}, adjustLimits: patient,
 	}

@@ -106,7 +106,7 @@ func TestTheDriverIsToldWhenTheLastNodeIsGoneThatCouldRunItsWork(t *testing.T) {
 		}
 		return "no other node is looked for"
 	})
-	w.locked(func(n *Node) { n.spillback.onNodesSelected(tmpl, nil, true) }) // now it does
+	w.locked(func(n *Node) { n.spillback.onNodesSelected(tmpl, 1, nil, true) }) // now it does
 	if text := d.warning(); !strings.Contains(text, "far") {
 		t.Errorf("the driver is told %q", text)
 	}

@@ -48,6 +48,9 @@ type shared struct {
 // A call to the control plane that fails is retried after recordRetry. The delay then doubles up to recordRetryMax.
 const recordRetry, recordRetryMax = 20 * time.Millisecond, 2 * time.Second
 
+// A node starts as many workers at a time as it has cores, and at least startingMin.
+const startingMin = 4
+
 // limits are the bounds on what clients may send, and on how long the node waits for others. docs/protocol.md lists them.
 type limits struct {
 	name, labels, templates, maxCallSite, callSites, args int
@@ -115,6 +118,7 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 		return nil, errors.New("the field ControlPlane is nil")
 	}
 	cfg.JobBytes, cfg.JobTasks, cfg.Memory = cmp.Or(cfg.JobBytes, 512<<20), cmp.Or(cfg.JobTasks, 4<<20), cfg.Memory.WithDefaults()
+	cfg.Scheduler.MaxStarting = cmp.Or(cfg.Scheduler.MaxStarting, max(startingMin, cfg.CPUs))
 	set := resource.NewSet()
 	ledger, err := set.NewLedger(cfg.Resources)
 	if err != nil {

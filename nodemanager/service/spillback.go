@@ -1,8 +1,8 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,8 +18,8 @@ import (
 //
 // A peer gets only as many tasks of a template as it reports that it can start soon (spillback_capacity.go). The others wait on this node.
 // spillback also selects new peers (spillback_select.go), follows scheduling strategies (spillback_routing.go) and large arguments
-// (spillback_locality.go), and returns tasks that it cannot start (spillback_decline.go). Its state is kept in the links, the jobs and the
-// templates.
+// (spillback_locality.go), returns tasks that it cannot start (spillback_decline.go), and recalls tasks that wait on a busy peer
+// (spillback_recall.go). Its state is kept in the links, the jobs and the templates.
 //
 // Invariants:
 //   - An unfinished task that is assigned to a peer is either in the link's backlog or in its forwarded map.
@@ -61,38 +61,75 @@ func (sb *spillback) forwardAllExcess(j *job) {
 	}
 }
 
+// templateOf returns the template whose tasks are queued in a class. It returns nil if the job has ended, or the template has another class.
+func templateOf(c *scheduler.Class) *template {
+	j, ok := c.Job().Record.(*job)
+	if !ok || j.Ended() {
+		return nil
+	}
+	if t := j.templates.byNumber[uint32(c.Spec().Function)]; t != nil && t.class == c {
+		return t
+	}
+	return nil
+}
+
 // forwardExcess forwards tasks of a class that would wait on this node to peers with free capacity. If that is not enough, it selects more
 // peers.
 func (sb *spillback) forwardExcess(c *scheduler.Class) {
-	j, ok := c.Job().Record.(*job)
-	if !ok || j.Ended() || sb.cfg.Network == nil {
+	t := templateOf(c)
+	if t == nil || sb.cfg.Network == nil || t.routing.undecided {
 		return
 	}
-	t := j.templates.byNumber[uint32(c.Spec().Function)]
-	if t == nil || t.class != c || t.routing.undecided {
+	left, idle := sb.sched.Backlog(c, sb.loop.now()), 0
+	var links []*link
+	var rooms []scheduler.Room
+	for _, l := range t.job.links {
+		if idle >= left {
+			break
+		}
+		if room := sb.roomAt(l, t); room.Free > 0 {
+			links, rooms, idle = append(links, l), append(rooms, room), idle+room.Idle
+		}
+	}
+	for i, n := range scheduler.Distribute(left, rooms) {
+		left -= sb.forwardBacklog(links[i], t, n)
+	}
+	sb.findPeers(t, left)
+}
+
+// refill is forwardExcess for one peer that has finished a task or has reported capacity. Its cost does not depend on the number of peers.
+func (sb *spillback) refill(l *link, t *template) {
+	if t.class == nil || t.class.Queued() == 0 || templateOf(t.class) != t || t.routing.undecided {
 		return
 	}
-	left := sb.sched.Backlog(c, sb.loop.now())
-	for _, l := range slices.Clone(j.links) {
-		if left == 0 {
-			return
-		}
-		if l.session == nil || len(t.routing.targets) > 0 && !slices.Contains(t.routing.targets, l.node) {
-			continue
-		}
-		for _, s := range sb.sched.TakeBacklog(c, min(left, sb.capacityAt(l, t)), sb.loop.now()) {
-			excess := taskOf(s)
-			sb.lifecycle.Forwarded(&excess.Task, &l.Executor, sb.loop.now())
-			l.capacity[t].taken++
-			sb.forward(l, excess)
-			left--
-		}
+	if left := sb.sched.Backlog(t.class, sb.loop.now()); left > 0 {
+		n := sb.roomAt(l, t).Share(left, cmp.Or(len(t.routing.targets), len(t.job.links)))
+		sb.findPeers(t, left-sb.forwardBacklog(l, t, n))
 	}
-	if left == 0 || len(t.routing.targets) > 0 && sb.failIfRefused(t, t.routing.targets) {
+}
+
+// forwardBacklog forwards up to n tasks of a template's backlog to a peer, and returns their number.
+func (sb *spillback) forwardBacklog(l *link, t *template, n int) int {
+	if n == 0 {
+		return 0
+	}
+	tasks := sb.sched.TakeBacklog(t.class, n, sb.loop.now())
+	for _, s := range tasks {
+		excess := taskOf(s)
+		sb.lifecycle.Forwarded(&excess.Task, &l.Executor, sb.loop.now())
+		l.capacity[t].taken++
+		sb.forward(l, excess)
+	}
+	return len(tasks)
+}
+
+// findPeers looks for more peers for the tasks of a template's backlog that are left over.
+func (sb *spillback) findPeers(t *template, left int) {
+	if left <= 0 || len(t.routing.targets) > 0 && sb.failIfRefused(t, t.routing.targets) {
 		return
 	}
 	// For a remote job, the node looks for more peers only if the task names its nodes, can never run here, or makes no progress here.
-	if j.driverLink == nil || len(t.routing.targets) > 0 || c.Infeasible() || c.UnservedFor(sb.loop.now()) >= int64(stalledAfter) {
+	if c := t.class; t.job.driverLink == nil || len(t.routing.targets) > 0 || c.Infeasible() || c.UnservedFor(sb.loop.now()) >= int64(stalledAfter) {
 		sb.selectNodes(t, left)
 	}
 }
@@ -220,7 +257,7 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 		sb.lifecycle.Finished(&t.Task, &l.Executor, sb.loop.now())
 		sb.tasks.finish(t, &l.Executor, max(1, sb.loop.now()-e.sent))
 		sb.loop.applyLifecycleEffects()
-		sb.forwardNext(t.tmpl)
+		sb.refill(l, t.tmpl)
 	}
 	return nil
 }
@@ -251,7 +288,7 @@ func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran
 	sb.lifecycle.Returned(&t.Task, ran, sb.loop.now())
 	sb.lifecycle.Failed(&t.Task, e, false, sb.loop.now())
 	sb.loop.applyLifecycleEffects()
-	sb.forwardNext(t.tmpl)
+	sb.refill(l, t.tmpl)
 }
 
 // declines reports whether an error means that a peer could not start a task, for a reason that may not apply on other nodes.
@@ -275,7 +312,7 @@ func freeCapacity(l *link, t *task) {
 	}
 }
 
-// forwardNext forwards more tasks of a template after one has finished on a peer.
+// forwardNext forwards the queued tasks of a template after the set of nodes that may run them has changed.
 func (sb *spillback) forwardNext(t *template) {
 	if c := t.class; c != nil && c.Queued() > 0 {
 		sb.forwardExcess(c)

@@ -2,10 +2,12 @@ package service
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
 // In a capacity report, a node tells a peer how many tasks of a template it accepts. A report reserves nothing. Further tasks wait on the
@@ -14,10 +16,11 @@ import (
 // remoteCapacity is what this node knows about a peer's capacity for one template.
 type remoteCapacity struct {
 	total, taken uint32
-	asked        bool  // a request for a report is outstanding
-	reported     bool  // the peer has sent a report
-	declined     bool  // the peer cannot run tasks of this template
-	next         int64 // the earliest time of the next request, after a report without free capacity
+	concurrent   uint32 // how many of total run at the same time; 0 if the peer does not say
+	asked        bool   // a request for a report is outstanding
+	reported     bool   // the peer has sent a report
+	declined     bool   // the peer cannot run tasks of this template
+	next         int64  // the earliest time of the next request, after a report without free capacity
 
 	refusal *mobulav1.ErrorValue // what the peer lacks, if that is why declined is set
 }
@@ -29,10 +32,13 @@ const relayedTasksMax = 64
 // scheduler repeats its Spillback effect.
 const capacityRequestPause = 40 * time.Millisecond
 
+// capacityRequestSpacing lengthens that delay for a job with many peers, so that a template causes at most 1,000 requests per second.
+const capacityRequestSpacing = time.Millisecond
+
 // offeredCapacity is the other side of remoteCapacity. It has the peer's number for a template, the count of the peer's unfinished tasks on
-// this node, and the last reported total.
+// this node, and the last reported total and concurrency.
 type offeredCapacity struct {
-	number, taken, reported uint32
+	number, taken, reported, concurrent uint32
 }
 
 // capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it requests a new report.
@@ -41,7 +47,7 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 	if p == nil {
 		p = &remoteCapacity{asked: true} // the peer answers a new template with a report
 		if l.selectedFor == t {
-			p.total, l.selectedFor = l.hint, nil
+			p.total, p.concurrent, l.selectedFor = l.hint, l.hint, nil
 		}
 		l.capacity[t] = p
 		sb.templateNumber(l, t)
@@ -51,11 +57,33 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 		return 0
 	case free > 0:
 		return free
-	case !p.asked && sb.loop.now() >= p.next:
+	default:
+		sb.requestReport(l, t)
+		return 0
+	}
+}
+
+// roomAt is capacityAt with the number of tasks that the peer would start at once. A peer on which the tasks may not run has no room.
+func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
+	if l.session == nil || len(t.routing.targets) > 0 && !slices.Contains(t.routing.targets, l.node) {
+		return scheduler.Room{}
+	}
+	free := sb.capacityAt(l, t)
+	p := l.capacity[t]
+	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}
+}
+
+// requestReport asks a peer for a capacity report, unless a request is outstanding or it is too early for another.
+func (sb *spillback) requestReport(l *link, t *template) {
+	if p := l.capacity[t]; !p.asked && sb.loop.now() >= p.next {
 		p.asked = true
 		sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: sb.templateNumber(l, t), Asks: true})
 	}
-	return 0
+}
+
+// requestPause returns the delay in nanoseconds before a peer of a job is asked again.
+func requestPause(j *job) int64 {
+	return int64(max(capacityRequestPause, capacityRequestSpacing*time.Duration(len(j.links))))
 }
 
 // onCapacityReport handles a peer's capacity report, its request for a report, or its notice about a drain.
@@ -70,19 +98,25 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		if t == nil {
 			return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
 		}
+		if m.GetRecall() {
+			sb.onRecall(s, t)
+		}
 		sb.reportCapacity(s, t, true)
 		return nil
 	}
 	for t, number := range l.numbers {
 		if p := l.capacity[t]; number == m.GetTemplate() && p != nil {
-			p.total, p.asked, p.reported = m.GetTasks(), false, true
+			p.total, p.concurrent, p.asked, p.reported = m.GetTasks(), m.GetConcurrent(), false, true
 			if e := m.GetRefusal(); e != nil {
 				sb.onRefused(l, t, e)
 				sb.forwardNext(t)
 			} else if p.total <= p.taken {
-				p.next = sb.loop.now() + int64(capacityRequestPause)
-			} else if t.class.Queued() > 0 {
-				sb.forwardExcess(t.class)
+				p.next = sb.loop.now() + requestPause(t.job)
+			} else {
+				sb.refill(l, t)
+			}
+			if m.GetOverdue() {
+				sb.onOverdue(l, t)
 			}
 			break
 		}
@@ -91,7 +125,7 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 }
 
 // reportCapacity tells a peer how many tasks of a template it may have on this node. Without a request, it reports only if the peer uses at
-// most half of the last total and the total has changed.
+// most half of the last total and the report has changed.
 func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 	o := s.link.offered[t]
 	if o == nil || !asked && 2*o.taken > o.reported {
@@ -103,14 +137,24 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 		}
 		return
 	}
-	total := max(o.taken, relayedTasksMax)
-	if len(t.routing.targets) == 0 && t.refused == nil { // With any other refusal, the tasks are accepted so that they can fail.
-		total = o.taken + uint32(sb.sched.Capacity(t.class, sb.loop.now()))
+	if total, concurrent := sb.capacityFor(o, t); asked || total != o.reported || concurrent != o.concurrent {
+		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, o.report(total, concurrent))
 	}
-	if asked || total != o.reported {
-		o.reported = total
-		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: o.number, Tasks: total})
+}
+
+// capacityFor returns how many tasks of a template a peer may have on this node, and how many of them run at the same time.
+func (sb *spillback) capacityFor(o *offeredCapacity, t *template) (total, concurrent uint32) {
+	if len(t.routing.targets) > 0 || t.refused != nil { // If the template is refused, the tasks are accepted so that they can fail.
+		return max(o.taken, relayedTasksMax), 0
 	}
+	open, openable := sb.sched.Concurrency(t.class, sb.loop.now())
+	return o.taken + uint32(sb.sched.Capacity(t.class, sb.loop.now())), min(o.taken, uint32(open)) + uint32(openable)
+}
+
+// report returns a capacity report, and records that it is the last one.
+func (o *offeredCapacity) report(total, concurrent uint32) *mobulav1.Vacancy {
+	o.reported, o.concurrent = total, concurrent
+	return &mobulav1.Vacancy{Template: o.number, Tasks: total, Concurrent: concurrent}
 }
 
 // onRemoteTemplate answers a peer's new template with a first capacity report.

@@ -19,7 +19,7 @@ const (
 	selectPause, selectPauseMax = 20 * time.Millisecond, 2 * time.Second
 	// nodeBackoff is how long a job avoids a node that was unreachable or lost.
 	nodeBackoff = time.Second
-	// selectNodesMax is how many nodes one request asks for.
+	// selectNodesMax is how many new nodes one request finds, unless the tasks need more.
 	selectNodesMax = 8
 	// findRoomMax is the most nodes for which a request may ask.
 	findRoomMax = 100
@@ -60,8 +60,8 @@ func (sb *spillback) selectNodes(t *template, tasks int) {
 	t.routing.selection.inFlight = true
 	r := sb.demandOf(t)
 	r.Tasks = uint32(min(tasks, 1<<20))
-	r.Nodes += uint32(t.refusingPeers()) // Those nodes are idle, so they come first in the answer.
-	r.Nodes = min(r.GetNodes(), findRoomMax)
+	// The job's peers and the nodes that have refused may be idle, and then come first in the answer.
+	r.Nodes = uint32(min(max(selectNodesMax, tasks)+len(j.links)+t.refusingPeers(), findRoomMax))
 	sb.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(sb.ctx, selectTimeout)
 		defer cancel()
@@ -72,13 +72,14 @@ func (sb *spillback) selectNodes(t *template, tasks int) {
 			if err != nil {
 				sb.log.Debug("cannot ask the control plane for nodes with free capacity", "error", err)
 			}
-			sb.onNodesSelected(t, resp.GetRooms(), err == nil)
+			sb.onNodesSelected(t, tasks, resp.GetRooms(), err == nil)
 		})
 	})
 }
 
-// onNodesSelected connects a job to the selected nodes. If no node could ever run the template's tasks, it warns the driver.
-func (sb *spillback) onNodesSelected(t *template, rooms []*mobulav1.Room, answered bool) {
+// onNodesSelected connects a job to the first selectNodesMax new nodes, and to as many more as its tasks can fill. If no node could ever run
+// the template's tasks, it warns the driver.
+func (sb *spillback) onNodesSelected(t *template, tasks int, rooms []*mobulav1.Room, answered bool) {
 	j := t.job
 	t.routing.selection.misses++
 	defer func() {
@@ -99,12 +100,17 @@ func (sb *spillback) onNodesSelected(t *template, rooms []*mobulav1.Room, answer
 	if answered && len(t.routing.targets) == 0 && sb.failIfRefused(t, candidates) {
 		return
 	}
+	connected, least := 0, selectNodesMax+len(j.spillback.selection.refusedJob)
 	for _, r := range rooms {
+		if connected >= least && (tasks <= 0 || r.GetTasks() == 0) {
+			break
+		}
 		node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
 		if err != nil || node == sb.id || sb.loop.now() < j.spillback.selection.unavailableUntil[node] || slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node }) {
 			continue
 		}
 		t.routing.selection.misses = 0
+		connected, tasks = connected+1, tasks-int(r.GetTasks())
 		sb.peers.connect(j, node, r.GetAddress(), r.GetTasks()).selectedFor = t
 	}
 	c := t.class

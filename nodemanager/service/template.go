@@ -59,6 +59,8 @@ type templateRouting struct {
 	spreadTurn int                  // the node that got the last task
 	selection  selectionBackoff
 
+	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
+
 	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
 	refusals      refusalExpiry
 	groupSearched bool // all nodes have been asked for the owner of the tasks' placement group

@@ -1,4 +1,7 @@
-"""Spillback when actors hold the resources of other nodes. Work that fits nowhere waits on its owner's node, and not on a full node."""
+"""Spillback when other nodes are full. Work waits on its owner's node, and not on a full node while another has room."""
+
+import time
+from pathlib import Path
 
 import mobula
 from mobula.cluster_utils import Cluster
@@ -87,5 +90,33 @@ def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(bin
         mobula.get(gate)
         cluster.add_node(num_cpus=1, resources={"r1": 1})
         assert mobula.get(refs[1]) == "ran"
+    finally:
+        cluster.shutdown()
+
+
+def test_long_tasks_that_follow_short_ones_use_every_node(binary: str, tmp_path: Path) -> None:
+    cpus = 4
+
+    @mobula.remote(max_retries=0)
+    def meet(folder: Path | None, name: str) -> bool:
+        """Reports whether one task for each CPU runs at the same time. Without a folder it returns at once."""
+        if folder is None:
+            return True
+        (folder / name).touch(exist_ok=False)  # A second run fails.
+        deadline = time.monotonic() + 60
+        while len(list(folder.iterdir())) < cpus and time.monotonic() < deadline:
+            time.sleep(0.01)
+        return len(list(folder.iterdir())) == cpus
+
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
+    try:
+        cluster.add_node(num_cpus=cpus // 2)
+        mobula.init(cluster.address)
+        mobula.get([meet.remote(None, "") for _ in range(100)])  # The node now expects short tasks, and accepts many.
+        folder = tmp_path / "running"
+        folder.mkdir()
+        refs = [meet.remote(folder, str(i)) for i in range(cpus)]
+        cluster.add_node(num_cpus=cpus // 2)
+        assert mobula.get(refs) == [True] * cpus
     finally:
         cluster.shutdown()

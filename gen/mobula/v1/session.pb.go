@@ -2093,7 +2093,14 @@ type Vacancy struct {
 	// When it is set, the frame says this and nothing else.
 	Draining Draining `protobuf:"varint,4,opt,name=draining,proto3,enum=mobula.v1.Draining" json:"draining,omitempty"`
 	// Why the node can run no task of the template, whatever resources become free; tasks is 0 then.
-	Refusal       *ErrorValue `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal *ErrorValue `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// How many of `tasks` can run at the same time. The others would wait in the sender's queue. Earlier versions send 0.
+	Concurrent uint32 `protobuf:"varint,6,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
+	// Whether tasks of the template wait for resources on the sender, and will not start soon.
+	Overdue bool `protobuf:"varint,7,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// With `asks`: the receiver first returns the sender's tasks that wait for resources and have never started. Each of them gets a
+	// Result with the error UNSCHEDULABLE and NOT_EXECUTED.
+	Recall        bool `protobuf:"varint,8,opt,name=recall,proto3" json:"recall,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2161,6 +2168,27 @@ func (x *Vacancy) GetRefusal() *ErrorValue {
 		return x.Refusal
 	}
 	return nil
+}
+
+func (x *Vacancy) GetConcurrent() uint32 {
+	if x != nil {
+		return x.Concurrent
+	}
+	return 0
+}
+
+func (x *Vacancy) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *Vacancy) GetRecall() bool {
+	if x != nil {
+		return x.Recall
+	}
+	return false
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -5385,13 +5413,18 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
-	"item_bytes\x18\x04 \x01(\x04R\titemBytes\"\xb1\x01\n" +
+	"item_bytes\x18\x04 \x01(\x04R\titemBytes\"\x83\x02\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
 	"\x04asks\x18\x03 \x01(\bR\x04asks\x12/\n" +
 	"\bdraining\x18\x04 \x01(\x0e2\x13.mobula.v1.DrainingR\bdraining\x12/\n" +
-	"\arefusal\x18\x05 \x01(\v2\x15.mobula.v1.ErrorValueR\arefusal\"\xf9\x02\n" +
+	"\arefusal\x18\x05 \x01(\v2\x15.mobula.v1.ErrorValueR\arefusal\x12\x1e\n" +
+	"\n" +
+	"concurrent\x18\x06 \x01(\rR\n" +
+	"concurrent\x12\x18\n" +
+	"\aoverdue\x18\a \x01(\bR\aoverdue\x12\x16\n" +
+	"\x06recall\x18\b \x01(\bR\x06recall\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +

@@ -1122,6 +1122,31 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Recall {
+		i--
+		if m.Recall {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.Overdue {
+		i--
+		if m.Overdue {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
+	if m.Concurrent != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Concurrent))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Refusal != nil {
 		size, err := m.Refusal.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -4078,6 +4103,15 @@ func (m *Vacancy) SizeVT() (n int) {
 	if m.Refusal != nil {
 		l = m.Refusal.SizeVT()
 		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Concurrent != 0 {
+		n += 1 + varintSize(uint64(m.Concurrent))
+	}
+	if m.Overdue {
+		n += 2
+	}
+	if m.Recall {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7400,6 +7434,41 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 6:
+			if wireType != 0 {
+				return wrongWireType("Concurrent", wireType)
+			}
+			m.Concurrent = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Concurrent |= uint32(varint)
+				iNdEx = next
+			}
+		case 7:
+			if wireType != 0 {
+				return wrongWireType("Overdue", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Overdue = bool(v != 0)
+		case 8:
+			if wireType != 0 {
+				return wrongWireType("Recall", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Recall = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
