@@ -464,6 +464,16 @@ bench-transfers: python ## Measure a shuffle and a broadcast between nodes, on M
 	@echo "==> tests/bench/transfers.py"
 	@.venv/bin/python tests/bench/transfers.py $(BENCH_FLAGS)
 
+.PHONY: bench-scaling
+bench-scaling: python ## Measure how well tasks spread over 2, 8 and 32 nodes, beside Ray, and the CPU time per task.
+	@echo "==> tests/bench/scaling.py"
+	@.venv/bin/python tests/bench/scaling.py $(BENCH_FLAGS)
+
+.PHONY: bench-simulation
+bench-simulation: ## Measure the CPU time per task, and Evolution Strategies, on a thousand nodes with simulated workers.
+	@echo "==> tests/bench/simulation"
+	@go run ./tests/bench/simulation $(BENCH_FLAGS)
+
 .PHONY: bench-submissions
 bench-submissions: python ## Measure submissions through the Jobs API, on Mobula and on Ray.
 	@echo "==> tests/bench/submissions.py"

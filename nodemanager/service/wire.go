@@ -115,3 +115,15 @@ func (n *Node) wireUpward() {
 	n.sessions.frames = n.frames
 	n.sessions.sessionEnded = n.sessionEnded
 }
+
+// timeEvents makes every event report for how long it has held the lock. An event ends by applying its effects, and may do so before, too.
+func timeEvents(loop *eventLoop, sessions *sessionServer, held func(time.Duration)) {
+	apply, reported := loop.applyEffects, int64(0)
+	timed := func() {
+		apply()
+		from := max(reported, loop.now())
+		reported = loop.clock()
+		held(time.Duration(reported - from))
+	}
+	loop.applyEffects, sessions.applyEffects = timed, timed
+}

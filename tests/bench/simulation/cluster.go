@@ -1,0 +1,206 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime/pprof"
+	"strconv"
+	"syscall"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// roleVariable gives this program a role in a cluster. Its arguments are then the cluster's directory and the number of executor nodes.
+const roleVariable = "MOBULA_SIMULATION_ROLE"
+
+// The roles. Each one listens on a socket of its name in the cluster's directory.
+const controlRole, ownerRole, executorsRole = "control", "owner", "executors"
+
+// driverSocket is where the owner accepts the driver.
+const driverSocket = "driver"
+
+// usage is what a process has used since it was last asked.
+type usage struct {
+	CPU time.Duration
+	// Held is the time for which the nodes have held their locks, and HeldMax is the largest such time of one node.
+	Held, HeldMax time.Duration
+	// NodesUsed counts the nodes whose workers have run something.
+	NodesUsed int
+}
+
+// serve runs a role until standard input closes. It prints its usage when it is ready, and again for each byte that it reads.
+func serve(role string, args []string) error {
+	if len(args) != 2 {
+		return errors.New("a role needs a directory and a number of nodes")
+	}
+	count, err := strconv.Atoi(args[1])
+	if err != nil {
+		return fmt.Errorf("read the number of nodes: %w", err)
+	}
+	h := &host{dir: args[0], role: role}
+	switch role {
+	case controlRole:
+		err = serveControlPlane(filepath.Join(h.dir, role))
+	case ownerRole:
+		cpus := int64(0)
+		if count == 0 {
+			cpus = cpusPerNode
+		}
+		err = h.start(0, 1, cpus)
+	default:
+		err = h.start(1, count, cpusPerNode)
+	}
+	if err != nil {
+		return fmt.Errorf("start %s: %w", role, err)
+	}
+	for before, period := time.Duration(0), 0; ; period++ {
+		if err := startProfile(fmt.Sprintf("%s-%d-%d.pprof", role, count, period)); err != nil {
+			return err
+		}
+		var r syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
+			return fmt.Errorf("read the CPU time: %w", err)
+		}
+		u, total := h.takeUsage(), time.Duration(r.Utime.Nano()+r.Stime.Nano())
+		u.CPU, before = total-before, total
+		if err := json.NewEncoder(os.Stdout).Encode(u); err != nil {
+			return err
+		}
+		if _, err := os.Stdin.Read(make([]byte, 1)); errors.Is(err, io.EOF) {
+			return nil // The exit stops all goroutines of the role.
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// profilesVariable names a directory. Each process writes a CPU profile there for each period between two requests for its usage.
+const profilesVariable = "MOBULA_SIMULATION_PROFILES"
+
+// startProfile finishes the current CPU profile and starts another, if profiles are wanted.
+func startProfile(name string) error {
+	dir := os.Getenv(profilesVariable)
+	if dir == "" {
+		return nil
+	}
+	pprof.StopCPUProfile()
+	f, err := os.Create(filepath.Join(dir, name))
+	if err != nil {
+		return fmt.Errorf("start a profile: %w", err)
+	}
+	return pprof.StartCPUProfile(f)
+}
+
+// child is the process of a role.
+type child struct {
+	requests io.Writer
+	answers  *json.Decoder
+}
+
+// cluster is the three processes of a simulation, and the driver's session.
+type cluster struct {
+	nodes                     int
+	control, owner, executors child
+	driver                    *session
+}
+
+// withCluster starts a cluster with a number of executor nodes, calls use, and stops the cluster.
+func withCluster(ctx context.Context, nodes int, use func(*cluster) error) (err error) {
+	dir, err := os.MkdirTemp("", "mobula-simulation-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	c := &cluster{nodes: nodes}
+	var started []*exec.Cmd
+	defer func() {
+		for _, cmd := range started {
+			_ = cmd.Process.Kill() // It may have exited.
+		}
+		for _, cmd := range started {
+			_ = cmd.Wait() // It reports the kill.
+		}
+	}()
+	for _, role := range []struct {
+		name string
+		*child
+	}{{controlRole, &c.control}, {ownerRole, &c.owner}, {executorsRole, &c.executors}} {
+		cmd, err := role.start(ctx, role.name, dir, nodes)
+		if err != nil {
+			return fmt.Errorf("start %s: %w", role.name, err)
+		}
+		started = append(started, cmd)
+		if err := role.answers.Decode(new(usage)); err != nil {
+			return fmt.Errorf("wait for %s: %w", role.name, err)
+		}
+	}
+	nc, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, driverSocket))
+	if err != nil {
+		return err
+	}
+	if c.driver, err = openSession(nc, &mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Secret: []byte(driverSecret), Program: "simulation"}); err != nil {
+		return err
+	}
+	go c.driver.read(nil)
+	defer c.driver.close()
+	return use(c)
+}
+
+// start starts this program in a role.
+func (c *child) start(ctx context.Context, role, dir string, nodes int) (*exec.Cmd, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, self, dir, strconv.Itoa(nodes))
+	cmd.Env, cmd.Stderr = append(os.Environ(), roleVariable+"="+role), os.Stderr
+	if c.requests, err = cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	c.answers = json.NewDecoder(out)
+	err = cmd.Start()
+	return cmd, err
+}
+
+// ask reads what the process has used since it was last asked.
+func (c *child) ask(u *usage) error {
+	if _, err := c.requests.Write([]byte{'\n'}); err != nil {
+		return err
+	}
+	return c.answers.Decode(u)
+}
+
+// measurement is what some work has used.
+type measurement struct {
+	elapsed                   time.Duration
+	control, owner, executors usage
+}
+
+// measure returns what the cluster uses while work runs.
+func (c *cluster) measure(work func() error) (m measurement, err error) {
+	ask := func() error {
+		return errors.Join(c.control.ask(&m.control), c.owner.ask(&m.owner), c.executors.ask(&m.executors))
+	}
+	if err := ask(); err != nil {
+		return m, err
+	}
+	start := time.Now()
+	if err := work(); err != nil {
+		return m, err
+	}
+	m.elapsed = time.Since(start)
+	err = ask()
+	return m, err
+}

@@ -1,0 +1,241 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/mobula-dev/mobula/controlplane"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+const (
+	// driverSecret admits the driver. Only this user can reach the sockets in the cluster's directory.
+	driverSecret = "simulation"
+	// The intervals of heartbeats and of a busy node's checks of its load are those of agent/cluster.
+	heartbeatInterval, loadInterval = time.Second, 50 * time.Millisecond
+	// lease is longer than a real one, because all nodes share a few cores.
+	lease = time.Minute
+	// watchesMax is above the control plane's default of 4,096, because each node has four watches.
+	watchesMax = 1 << 16
+)
+
+// serveControlPlane serves a control plane on a socket until the process exits.
+func serveControlPlane(socket string) error {
+	control, err := controlplane.Open(context.Background(), controlplane.Config{InMemory: true, Lease: lease, MaxStreams: watchesMax})
+	if err != nil {
+		return err
+	}
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		return err
+	}
+	server := grpc.NewServer()
+	control.Register(server)
+	go func() { _ = server.Serve(l) }() // The nodes notice a failure.
+	return nil
+}
+
+// host runs nodes until the process exits.
+type host struct {
+	dir, role string
+	nodes     map[id.Node]*node // does not change after start
+}
+
+// node is a node manager, and what it has used since it was last asked.
+type node struct {
+	*service.Node
+	held atomic.Int64 // nanoseconds
+	used atomic.Bool
+}
+
+// nodeID returns the id of a node. The driver's node has the number 0.
+func nodeID(number int) id.Node {
+	n := id.Node{1}
+	binary.BigEndian.PutUint32(n[len(n)-4:], uint32(number))
+	return n
+}
+
+// start starts count nodes, numbered from first, and returns when the control plane has a heartbeat of each. Every node also
+// reads the record of every other node. The measurements must not include that, so start waits for it too.
+func (h *host) start(first, count int, cpus int64) error {
+	records := &recordCounter{left: count * (first + count), done: make(chan struct{})}
+	conn, err := grpc.NewClient("unix:"+filepath.Join(h.dir, controlRole), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithStreamInterceptor(records.intercept))
+	if err != nil {
+		return err
+	}
+	control, address := mobulav1.NewControlPlaneServiceClient(conn), filepath.Join(h.dir, h.role)
+	links, err := net.Listen("unix", address)
+	if err != nil {
+		return err
+	}
+	h.nodes = make(map[id.Node]*node)
+	var known sync.WaitGroup
+	for number := first; number < first+count; number++ {
+		n, self := new(node), nodeID(number)
+		n.Node, err = service.NewSimulated(service.Config{
+			NodeID: self, Epoch: 1, Hostname: "simulated", Build: "simulated", Secret: []byte(driverSecret), CPUs: int(cpus),
+			Address: "unix:" + filepath.Join(h.dir, strconv.Itoa(number), "node.sock"), Network: network{self}, NetworkAddress: address,
+			HeartbeatInterval: heartbeatInterval, Resources: resource.Request{CPUs: cpus * resource.Unit}, StoreBytes: 64 << 20, ControlPlane: control,
+			Memory: oom.Config{Threshold: 1}, Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		}, service.Simulation{
+			OpenPool: func(notify func(service.Process, *workerpool.ExitReason)) service.Processes {
+				return &pool{notify: notify, used: &n.used, workers: make(map[id.Worker]*worker)}
+			},
+			Held: func(d time.Duration) { n.held.Add(int64(d)) },
+		})
+		if err != nil {
+			return err
+		}
+		h.nodes[self] = n
+		known.Add(1)
+		go n.sendHeartbeats(control, &mobulav1.NodeRef{NodeId: self[:], Epoch: 1}, sync.OnceFunc(known.Done))
+	}
+	known.Wait()
+	if count > 0 {
+		<-records.done
+	}
+	go h.acceptLinks(links)
+	if owner := h.nodes[nodeID(0)]; owner != nil {
+		drivers, err := net.Listen("unix", filepath.Join(h.dir, driverSocket))
+		if err != nil {
+			return err
+		}
+		go func() { _ = owner.Accept(drivers) }() // The driver notices a failure.
+	}
+	return nil
+}
+
+// takeUsage returns what the nodes have used since the last call.
+func (h *host) takeUsage() (u usage) {
+	for _, n := range h.nodes {
+		held := time.Duration(n.held.Swap(0))
+		u.Held, u.HeldMax = u.Held+held, max(u.HeldMax, held)
+		if n.used.Swap(false) {
+			u.NodesUsed++
+		}
+	}
+	return u
+}
+
+// sendHeartbeats reports the node's load once a second. A busy node also reports every change that it sees, which is at least as often as
+// a real node does.
+func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *mobulav1.NodeRef, known func()) {
+	same := func(a, b []*mobulav1.Quantity) bool {
+		return slices.EqualFunc(a, b, func(x, y *mobulav1.Quantity) bool { return x.GetUnits() == y.GetUnits() })
+	}
+	idle, _ := n.Load()
+	var reported []*mobulav1.Quantity
+	var sent time.Time
+	for {
+		free, queued := n.Load()
+		if !same(free, reported) || time.Since(sent) >= heartbeatInterval {
+			if _, err := control.Beat(context.Background(), &mobulav1.BeatRequest{Ref: ref, Free: free, Queued: queued}); err == nil { // It fails until the node is registered.
+				reported, sent = free, time.Now()
+				known()
+			}
+		}
+		pause := loadInterval
+		if same(free, idle) {
+			pause = heartbeatInterval
+		}
+		select {
+		case <-time.After(pause):
+		case <-n.Reserved():
+		}
+	}
+}
+
+// recordCounter closes done when the watches of a connection have delivered a number of node records.
+type recordCounter struct {
+	done chan struct{}
+
+	mu   sync.Mutex // guards left
+	left int
+}
+
+func (c *recordCounter) intercept(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := open(ctx, d, cc, method, o...)
+	return countedStream{stream, c}, err
+}
+
+// countedStream reports its node records to a recordCounter.
+type countedStream struct {
+	grpc.ClientStream
+	counter *recordCounter
+}
+
+// RecvMsg implements grpc.ClientStream.
+func (s countedStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	response, _ := m.(*mobulav1.WatchRecordsResponse)
+	s.counter.mu.Lock()
+	defer s.counter.mu.Unlock()
+	for _, e := range response.GetEvents() {
+		if e.GetRecord().GetNode() == nil {
+			continue
+		}
+		if s.counter.left--; s.counter.left == 0 {
+			close(s.counter.done)
+		}
+	}
+	return err
+}
+
+// network connects a node to the others. A connection begins with the ids of both nodes, which certificates would otherwise carry.
+type network struct{ from id.Node }
+
+// Dial implements service.Network.
+func (w network) Dial(ctx context.Context, to id.Node, address, protocol string) (net.Conn, error) {
+	if protocol != service.ProtocolSession {
+		return nil, fmt.Errorf("simulated nodes do not speak %s", protocol)
+	}
+	nc, err := new(net.Dialer).DialContext(ctx, "unix", address)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := nc.Write(slices.Concat(w.from[:], to[:])); err != nil {
+		return nil, errors.Join(err, nc.Close())
+	}
+	return nc, nil
+}
+
+// acceptLinks passes each connection to the node that it names.
+func (h *host) acceptLinks(l net.Listener) {
+	for {
+		nc, err := l.Accept()
+		if err != nil {
+			slog.Error("cannot accept links", "error", err)
+			return
+		}
+		go func() {
+			const size = len(id.Node{})
+			var ids [2 * size]byte
+			if _, err := io.ReadFull(nc, ids[:]); err != nil || h.nodes[id.Node(ids[size:])] == nil {
+				_ = nc.Close() // The other node reports the failure.
+				return
+			}
+			_ = h.nodes[id.Node(ids[size:])].ServeNode(nc, id.Node(ids[:size]), service.ProtocolSession) // Likewise.
+		}()
+	}
+}
