@@ -81,7 +81,7 @@ func (sb *spillback) onRecall(s *session, t *template) {
 		return
 	}
 	for _, queued := range t.class.Surplus(recallMax) {
-		if w := taskOf(queued); queued.State() == scheduler.Queued && w.from == s && w.returnable() && w.heldOnlyByOwner() {
+		if w := taskOf(queued); queued.State() == scheduler.Queued && w.from == s && w.returnable() && w.heldOnlyByOwner() && !w.hasLargeLocalArgs() {
 			w.extend().recalled = true
 			sb.decline(w, "its owner has recalled it")
 		}
@@ -102,4 +102,16 @@ func (t *task) heldOnlyByOwner() bool {
 		}
 	}
 	return true
+}
+
+// hasLargeLocalArgs reports whether this node has the primary copies of enough of a task's arguments for locality-aware scheduling to
+// prefer it. Pulling them to an idle node may take longer than the wait.
+func (t *task) hasLargeLocalArgs() bool {
+	size := uint64(0)
+	for _, o := range t.refs[:t.Args] {
+		if v := o.Value(); v != nil && v.Stored && !isBorrowed(o) {
+			size += v.Size
+		}
+	}
+	return size >= localityMinBytes
 }

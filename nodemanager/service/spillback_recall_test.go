@@ -191,6 +191,39 @@ func TestATaskThatHasRunIsNotRecalled(t *testing.T) {
 	p.finish(p.far.executes(p.long), p.long)
 }
 
+func TestATaskIsNotRecalledFromTheNodeThatStoresItsArguments(t *testing.T) {
+	t.Parallel()
+	p := openOverloaded(t, false)
+	g := p.far.room(4 << 20)
+	large := must(&mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Block: &mobulav1.Block{Segment: g.GetSegment(), Size: 2 * localityMinBytes}})
+	p.far.send(&mobulav1.Done{Handle: p.runningThere.GetHandle(), RunNs: 1000, Results: [][]byte{large}})
+	running := p.far.executes(p.queued)
+	p.d.result(p.long, 0)
+	p.flush(p.here)
+	p.flush(p.there)
+	p.here.locked(func(n *Node) { // The last report depends on how long the test has taken so far.
+		l, _ := onlyLink(n)
+		for _, capacity := range l.capacity {
+			capacity.total = 2
+		}
+	})
+	reader := p.d.submit(p.function, refs(p.long.object(0)))
+	p.d.silence()
+	p.flush(p.here)
+	p.becomeIdle()
+	if p.reportOverdue(); !p.isThere(reader) {
+		t.Fatal("the task was recalled")
+	}
+	p.far.done(running, "queued")
+	p.d.result(p.queued, 0)
+	p.far.shown(g)
+	p.far.done(p.far.executes(reader), "read")
+	p.d.result(reader, 0)
+	p.d.goodbye()
+	p.here.quiescent()
+	p.there.quiescent()
+}
+
 func TestATaskThatIsCancelledDuringItsRecallDoesNotRun(t *testing.T) {
 	t.Parallel()
 	p := openOverloaded(t, false)
