@@ -25,6 +25,8 @@ type Conn struct {
 	sealed *records.Queue  // what TLS makes of what is written to nc; nil without TLS
 	raw    syscall.RawConn // of socket; nil when it has none: then TryFlush kicks
 
+	rawSyscalls bool // see UseRawSyscalls
+
 	mu       sync.Mutex // guards the fields below; taken after writeMu
 	out      []byte     // frames that wait
 	outFiles []sendFile // descriptors beside frames in out, by offset
@@ -275,7 +277,7 @@ func (c *Conn) writeSome() (full bool) {
 		var n int
 		var werr error
 		err := c.raw.Write(func(fd uintptr) bool {
-			n, werr = syscall.Write(int(fd), c.tail)
+			n, werr = c.writeNow(fd, c.tail)
 			return true
 		})
 		if err != nil {

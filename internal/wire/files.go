@@ -9,7 +9,10 @@ import (
 )
 
 // fileReader reads bytes and the descriptors beside them, without allocating when there are none.
-type fileReader struct{ oob [256]byte }
+type fileReader struct {
+	oob    [256]byte
+	streak int // how many reads in a row have found data, up to rawStreakMax
+}
 
 // read reads once into b.
 func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
@@ -21,7 +24,7 @@ func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
 	var rerr error
 	err := c.raw.Read(func(fd uintptr) bool {
 		for {
-			n, oobn, _, _, rerr = unix.Recvmsg(int(fd), b, r.oob[:], recvFlags)
+			n, oobn, rerr = r.receiveNow(fd, b, c.rawSyscalls)
 			if rerr != unix.EINTR {
 				return rerr != unix.EAGAIN
 			}

@@ -65,6 +65,9 @@ func refuse(kind mobulav1.ErrorKind, hint, format string, args ...any) error {
 // receive reads Hello from a connection, answers it, and serves the session until it closes. The fields of s say who the client must be.
 func (ss *sessionServer) receive(nc net.Conn, s *session) error {
 	conn := wire.NewConn(nc, 0)
+	if ss.cfg.OwnProcess {
+		conn.UseRawSyscalls()
+	}
 	s.begin(conn)
 	stop := context.AfterFunc(ss.ctx, func() { conn.Fail(context.Canceled) })
 	defer stop()
