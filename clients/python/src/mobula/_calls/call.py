@@ -14,7 +14,7 @@ from mobula._calls.streams import ObjectRefGenerator
 from mobula._calls.tracing import begin_submit
 from mobula._session.process import current, process
 from mobula._wire import tags
-from mobula._wire.frames import varint
+from mobula._wire.frames import interrupts, varint
 
 if TYPE_CHECKING:
     from mobula._gen import task_pb2
@@ -88,7 +88,7 @@ def _no_arguments(template: int) -> bytes:
 class Call:
     """The state that many calls of a function or method share within one session."""
 
-    __slots__ = ("count", "fields", "name", "portable", "registered", "returns", "session", "streaming", "template")
+    __slots__ = ("count", "fields", "large", "name", "portable", "registered", "returns", "session", "streaming", "template")
 
     def __init__(self, s: Session, template: Template, name: str, returns: int | str, portable: bool = False) -> None:
         self.session = s
@@ -99,6 +99,7 @@ class Call:
         self.count = returns if isinstance(returns, int) and returns > 0 else 1  # the number of results that the node keeps
         self.streaming = returns == "streaming"
         self.portable = portable
+        self.large = False  # the last call had large arguments, so the next call probably has too
         # The encoded fields for a call without arguments, or None if that shortcut does not apply.
         self.fields = _no_arguments(template.number) if returns == 1 and not portable else None
 
@@ -115,8 +116,11 @@ class Call:
             if actor_id:
                 return ObjectRef(s.submit_plain(_OF_ACTOR % (fields, actor_id)), s, True)
             return ObjectRef(s.submit_plain(fields), s)
+        if self.large:
+            args, kwargs = self._put_if_large(args, kwargs)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
         if packed.size > INLINE_MAX:
+            self.large = True
             args, kwargs = put_large(s, args, kwargs, self.portable)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
         span, traceparent, tracestate = None, "", ""
@@ -159,6 +163,26 @@ class Call:
                 s.release(task_id + i.to_bytes(4, "big"))
             raise
         return refs if returns else None
+
+    def _put_if_large(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        """Replaces each argument that exceeds the inline limit on its own by a ref. Such an argument is then serialized only once."""
+        self.large = False
+
+        def put(x: Any) -> Any:
+            if x is None or isinstance(x, (bool, int, float, ObjectRef)):
+                return x
+            try:
+                packed = _values.pack(x, portable=self.portable)
+            except TypeError as e:
+                if interrupts(e):
+                    raise
+                return x  # `submit` fails too, with an error that names the argument
+            if packed.size <= INLINE_MAX:
+                return x
+            self.large = True
+            return ObjectRef(self.session.put(packed), self.session)
+
+        return tuple(map(put, args)), {k: put(v) for k, v in kwargs.items()}
 
 
 def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-import gc
 import io
 import pickle
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
-from mobula._values import msgpack
+from mobula._values import collector, msgpack
 from mobula._values.msgpack import Buffer
 from mobula._values.packed import ERROR, MSGPACK, PICKLE5
 from mobula._values.refs import load_ref, local
 
 _MANY = 16
 """From so many refs in a value on, they are made together."""
+_LARGE = 16 << 10
+"""From so many bytes of metadata on, the garbage collector is deferred."""
 
 
 def unpack(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> object:
@@ -25,6 +27,8 @@ def unpack(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[
     if format == PICKLE5:
         return _loads(meta, buffers, refs)
     if format == MSGPACK:
+        if len(meta) >= _LARGE:
+            return collector.deferred(partial(msgpack.decode, meta, buffers, refs))
         return msgpack.decode(meta, buffers, refs)
     if format == ERROR:
         from mobula._values.errors import unpack_error
@@ -56,14 +60,7 @@ class _ManyRefs(pickle.Unpickler):
 
 
 def _load_many(meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> object:
-    """Opens a value with many refs; the garbage collector, which would run for every 700 of them, waits meanwhile."""
-    collects = gc.isenabled()
-    gc.disable()
-    try:
-        return _ManyRefs(meta, buffers, refs).load()
-    finally:
-        if collects:
-            gc.enable()
+    return _ManyRefs(meta, buffers, refs).load()
 
 
 def _loads(meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> object:
@@ -72,7 +69,9 @@ def _loads(meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> ob
         local.unpacking = refs
     try:
         if len(refs) >= _MANY:
-            return _load_many(meta, buffers, refs)
+            return collector.deferred(partial(_load_many, meta, buffers, refs))
+        if len(meta) >= _LARGE:
+            return collector.deferred(partial(pickle.loads, meta, buffers=buffers))
         return pickle.loads(meta, buffers=buffers)
     except Exception as e:
         raise _unpickling_failed(e) from e
