@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from mobula._calls.method import Actor
     from mobula._calls.typed import ListOf
     from mobula._session.session import Session
+    from mobula._session.shared_types import Stored
 
 T = TypeVar("T")
 Ref = TypeVar("Ref", bound=ObjectRef[Any])
@@ -77,10 +78,7 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
             _check_session(s)
         if process.worker is not None:
             _warn_in_loop()
-        stored = s.get(ids, timeout)
-        if stored[-1].format == _values.ERROR:
-            _value(stored[-1])
-        values = [_values.unpack(v.format, v.meta, v.buffers, v.refs) for v in stored]
+        values = _get_list(s, ids, timeout)
         return values if plain else [v if ref._read is None else ref._read(v) for ref, v in zip(object_refs, values, strict=True)]
     except exceptions.GetTimeoutError as e:
         from mobula._session.shared_types import GetTimeout
@@ -88,6 +86,20 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
         if type(e) is not GetTimeout:  # a task raised it
             raise
         raise exceptions.GetTimeoutError(f"Get timed out: some object(s) not ready after {timeout} seconds.") from e
+
+
+def _get_list(s: Session, ids: list[bytes], timeout: float | None) -> list[Any]:
+    """Returns the values of objects. Without a timeout, it unpacks the first values while the tasks of the later ones still run."""
+    values: list[Any] = []
+
+    def unpack(stored: list[Stored]) -> None:
+        values.extend([_values.unpack(v.format, v.meta, v.buffers, v.refs) for v in stored[len(values) :]])
+
+    stored = s.get(ids, timeout, meanwhile=unpack if timeout is None else None)
+    if stored[-1].format == _values.ERROR:
+        _value(stored[-1])
+    unpack(stored)
+    return values
 
 
 def _check_session(s: Any) -> None:

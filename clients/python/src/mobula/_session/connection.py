@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session import watchdog
+from mobula._session.batching import Batching
 from mobula._session.objects import Objects
 from mobula._session.payloads import Payloads
 from mobula._session.queries import Queries
@@ -75,6 +76,7 @@ class Connection(Objects):
         self._bell = None
         self._flusher = Flusher(self)
         self._reader = Reader(self)
+        self._batching = Batching()
         self._signal_pending = False  # the node's signal arrived while it could not be handled
         self._fail_later = ""  # why the session ended, if a signal handler detected it
         self._stopped: bytes | None = None  # the encoded error that says who has stopped the job
@@ -196,6 +198,7 @@ class Connection(Objects):
                     else:
                         waiter.parked = True
                         self._followers[waiter] = None
+                        self._batching.interrupt()
                 if not (self._lead(waiter, deadline) if lead else self._follow(waiter, deadline)):
                     return waiter.need <= 0
             return True
@@ -224,6 +227,8 @@ class Connection(Objects):
 
     def _lead(self, waiter: Waiter, deadline: float | None) -> bool:
         """Reads until the waiter is satisfied. Returns False if the deadline passes first."""
+        if waiter.pause and not (self._followers or self._callbacks):
+            self._batching.pause(self._conn, waiter.pause)
         while waiter.need > 0:
             timeout = None
             if deadline is not None:
@@ -268,6 +273,7 @@ class Connection(Objects):
         try:
             with self._lock:
                 if self._leader is not None or self._ended is not None:
+                    self._batching.interrupt()
                     return False
                 self._leader = token
             self._read(0)
@@ -283,6 +289,7 @@ class Connection(Objects):
             self._reader.start()
         elif self._leader is None:
             self._reader.ring()
+        self._batching.interrupt()
 
     def nothing_came(self) -> None:
         """Is called by the reader thread when the node has sent nothing for watchdog.SECONDS."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
+from mobula._session.batching import pause_for
 from mobula._session.connection import Connection
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
 from mobula._session.shared_types import (
@@ -268,25 +269,33 @@ class Session(Connection):
                 pass
         return self.get((object_id,), timeout)[0]
 
-    def get(self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True) -> list[Stored]:
+    def get(
+        self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True, meanwhile: Callable[[list[Stored]], None] | None = None
+    ) -> list[Stored]:
         """Waits for objects and returns their values in the order of ids.
 
         The list stops after the first error, so its last entry then has FORMAT_ERROR. The end of the session is reported as such an error. If
-        release_cpu is false, a task keeps its CPUs while it waits. Use that for objects that the node already has.
+        release_cpu is false, a task keeps its CPUs while it waits. Use that for objects that the node already has. Before each wait,
+        ``meanwhile`` is called with the values that have arrived so far.
 
         Raises:
             GetTimeout: some values had not arrived after timeout seconds.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
-        values, asked = self._values, False
+        values, asked, began = self._values, False, 0.0
         got: list[Stored] = []
         for at, oid in enumerate(ids):
             value = values.get(oid)
             if not value:
                 if not asked:
-                    asked = True
+                    asked, began = True, time.monotonic()
                     self.ask(ids[at:], True)
-                value = self._await(oid, deadline, timeout, release_cpu=release_cpu)
+                if meanwhile is not None and got:
+                    meanwhile(got)
+                pause = 0.0
+                if deadline is None and self.role == session_pb2.ROLE_DRIVER:
+                    pause = pause_for(min(len(ids) - at, len(self._pending)), time.monotonic() - began)
+                value = self._await(oid, deadline, timeout, release_cpu=release_cpu, pause=pause)
             try:
                 stored = self.payloads.open(oid, value)  # type: ignore[arg-type]
             except Moved:
@@ -306,13 +315,14 @@ class Session(Connection):
         except Moved:
             return self.get((object_id,))[0]  # the node has the value, so this does not wait long
 
-    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool = True) -> bytes:
+    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool = True, pause: float = 0.0) -> bytes:
         """Waits for the value of a requested object."""
         while True:
             value = self._values.get(oid)
             if value:
                 return value  # type: ignore[return-value]
             waiter = Waiter()
+            waiter.pause = 0.0 if oid in self._asked else pause  # the answer to a request comes at once
             if not self.expect(waiter, oid):
                 self.ask((oid,), True)
                 continue

@@ -130,13 +130,14 @@ def error_value(kind: value_pb2.ErrorKind, message: str, hint: str, execution: v
 class Waiter:
     """A waiting thread. `need` counts the events that it still waits for. Guarded by the session's lock."""
 
-    __slots__ = ("asked", "blocked_task", "lock", "need", "parked")
+    __slots__ = ("asked", "blocked_task", "lock", "need", "parked", "pause")
 
     def __init__(self, need: int = 1) -> None:
         self.need = need
         self.lock = Lock()
         self.lock.acquire()
         self.parked = False  # True while the thread is blocked on self.lock; releasing the lock wakes it
+        self.pause = 0.0  # how many seconds the thread may let results collect before it reads them; see `batching`
         self.blocked_task: int | None = None  # the handle of the task that has released its CPU for this wait
         self.asked = b""  # the encoded field of Blocked that names the awaited result, which the node may already have sent
 
