@@ -454,6 +454,11 @@ bench-python: python ## Run the Python benchmark on Mobula and on Ray in turn; R
 	@echo "==> tests/bench/beside_ray.py"
 	@.venv/bin/python tests/bench/beside_ray.py $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
 
+.PHONY: bench-workloads
+bench-workloads: python ## Measure tasks that do work, on Mobula, Ray, Dask and multiprocessing. BENCH_FLAGS=--readme prints the README's table.
+	@echo "==> tests/bench/workloads"
+	@.venv/bin/python tests/bench/workloads/run.py $(BENCH_FLAGS)
+
 .PHONY: bench-dashboard
 bench-dashboard: python ## Measure the CPU time and the memory that an open page of the dashboard costs its node.
 	@echo "==> tests/bench/dashboard.py"

@@ -1,0 +1,164 @@
+// Command workloads runs the workloads of systems.py in Go. Its arguments are their names. It prints one JSON line for each, which run.py reads.
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula"
+)
+
+const (
+	workers = 2
+	// sweep is the ideal duration of one measurement in the search for the smallest efficient task.
+	sweep = 200 * time.Millisecond
+)
+
+// pattern runs a number of tasks of one length, and returns how long that took.
+type pattern func(ctx context.Context, tasks int, length time.Duration) (time.Duration, error)
+
+func main() {
+	if err := run(context.Background(), os.Args[1:]); err != nil {
+		_, _ = fmt.Fprintln(os.Stderr, "workloads:", err) // the exit status says it too
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, names []string) error {
+	ctx, stop, err := mobula.Init(ctx, mobula.WithCPUs(workers))
+	if err != nil {
+		return err
+	}
+	defer stop()
+	if _, err := independent(ctx, 20, 20*time.Millisecond); err != nil {
+		return fmt.Errorf("start the workers: %w", err)
+	}
+	for _, name := range names {
+		took, err := measure(ctx, name)
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if _, err := fmt.Fprintf(os.Stdout, "figures: {\"workload\": %q, \"seconds\": %g}\n", name, took.Seconds()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func measure(ctx context.Context, name string) (time.Duration, error) {
+	switch name {
+	case "empty":
+		return independent(ctx, 5_000, 0)
+	case "short":
+		return independent(ctx, 10_000, 100*time.Microsecond)
+	case "long":
+		return independent(ctx, 2_000, time.Millisecond)
+	case "graph":
+		return graph(ctx, 4_000, 100*time.Microsecond)
+	case "actor":
+		return actor(ctx, 5_000)
+	case "dicts":
+		return records(ctx, 100, 5_000)
+	case "metg-independent":
+		return smallestEfficientTask(ctx, independent)
+	case "metg-graph":
+		return smallestEfficientTask(ctx, graph)
+	default:
+		return 0, fmt.Errorf("there is no workload %q", name)
+	}
+}
+
+// expect gets the refs, and fails unless each has the wanted value.
+func expect(ctx context.Context, want int, refs ...mobula.Ref[int]) error {
+	for _, ref := range refs {
+		got, err := ref.Get(ctx)
+		if err != nil {
+			return err
+		}
+		if got != want {
+			return fmt.Errorf("a result is %d instead of %d", got, want)
+		}
+	}
+	return nil
+}
+
+func independent(ctx context.Context, tasks int, length time.Duration) (time.Duration, error) {
+	start := time.Now()
+	refs := make([]mobula.Ref[int], tasks)
+	for i := range refs {
+		refs[i] = BurnRemote(ctx, length, 0, 0)
+	}
+	err := expect(ctx, 1, refs...)
+	return time.Since(start), err
+}
+
+func graph(ctx context.Context, tasks int, length time.Duration) (time.Duration, error) {
+	start := time.Now()
+	d, left, right := mobula.Val(length), mobula.Val(0), mobula.Val(0)
+	for range tasks / workers {
+		left, right = BurnRefs(ctx, d, left, right), BurnRefs(ctx, d, left, right)
+	}
+	err := expect(ctx, tasks/workers, left, right)
+	return time.Since(start), err
+}
+
+func actor(ctx context.Context, calls int) (time.Duration, error) {
+	simulator := NewSimulatorRemote(ctx)
+	if err := expect(ctx, 0, simulator.StepRemote(ctx, 0)); err != nil {
+		return 0, err
+	}
+	start := time.Now()
+	for i := range calls {
+		if err := expect(ctx, i+1, simulator.StepRemote(ctx, 1)); err != nil {
+			return 0, err
+		}
+	}
+	return time.Since(start), nil
+}
+
+func records(ctx context.Context, tasks, size int) (time.Duration, error) {
+	batches := make([][]Record, tasks)
+	for task := range batches {
+		for i := range size {
+			batches[task] = append(batches[task], Record{ID: i, Name: "user " + strconv.Itoa(i), Tags: []string{"new", strconv.Itoa(task)}})
+		}
+	}
+	start := time.Now()
+	refs := make([]mobula.Ref[[]Record], tasks)
+	for i := range refs {
+		refs[i] = ScoreRemote(ctx, batches[i])
+	}
+	for i, ref := range refs {
+		var err error
+		if batches[i], err = ref.Get(ctx); err != nil {
+			return 0, err
+		}
+		if len(batches[i]) != size || batches[i][size-1].Score != float64(size-1)/2 {
+			return 0, fmt.Errorf("the result of task %d is wrong", i)
+		}
+	}
+	return time.Since(start), nil
+}
+
+// smallestEfficientTask returns Task Bench's METG(50%): the task length at which the workers spend half of the time in tasks. It halves the
+// length until the efficiency is below 50 %, and interpolates between the last two lengths.
+func smallestEfficientTask(ctx context.Context, p pattern) (time.Duration, error) {
+	before := 0.0
+	for length := 2 * time.Millisecond; length > time.Microsecond; length /= 2 {
+		steps := sweep / length
+		took, err := p(ctx, int(steps)*workers, length)
+		if err != nil {
+			return 0, err
+		}
+		now := (steps * length).Seconds() / took.Seconds()
+		if now < 0.5 && before >= 0.5 {
+			return time.Duration(float64(length) * math.Pow(2, (0.5-now)/(before-now))), nil
+		}
+		before = now
+	}
+	return 0, fmt.Errorf("the efficiency never crossed 50 %%, and was %.2f at the end", before)
+}

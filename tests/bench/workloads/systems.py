@@ -1,0 +1,270 @@
+"""Runs the workloads on one system, in the Python that has that system. `run.py` starts it, and reads one JSON line for each measurement.
+
+A workload's time runs from its first submission until the driver has every result as a Python value. The results are checked afterwards.
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import json
+import math
+import multiprocessing
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+WORKERS = 2
+"""Every system gets two workers, because each step of the graph has two tasks."""
+SWEEP_SECONDS = 0.2
+"""The ideal duration of one measurement in the search for the smallest efficient task."""
+
+
+def burn(seconds: float, *before: int) -> int:
+    """Uses that much CPU time, so time without a CPU does not count as work. Returns the length of the longest chain of tasks up to this one."""
+    end = time.thread_time() + seconds
+    while time.thread_time() < end:
+        pass
+    return max(before, default=0) + 1
+
+
+def score(records: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return [{**record, "score": record["id"] * 0.5} for record in records]
+
+
+class Simulator:
+    def __init__(self) -> None:
+        self.position = 0
+
+    def step(self, action: int) -> int:
+        self.position += action
+        return self.position
+
+
+class RayApi:
+    """Mobula or Ray."""
+
+    def __init__(self, module: str) -> None:
+        self.ray: Any = importlib.import_module(module)
+        self.ray.init(num_cpus=WORKERS, include_dashboard=False)
+        self.remote = {function: self.ray.remote(function) for function in (burn, score)}
+
+    def map(self, function: Callable[..., Any], arguments: list[Any]) -> list[Any]:
+        remote = self.remote[function]
+        return self.ray.get([remote.remote(argument) for argument in arguments])
+
+    def graph(self, steps: int, seconds: float) -> list[int]:
+        remote, last = self.remote[burn], []
+        for _ in range(steps):
+            last = [remote.remote(seconds, *last) for _ in range(WORKERS)]
+        return self.ray.get(last)
+
+    @contextmanager
+    def simulator(self) -> Iterator[Callable[[int], int]]:
+        actor = self.ray.remote(Simulator).remote()
+        yield lambda action: self.ray.get(actor.step.remote(action))
+        self.ray.kill(actor)
+
+    def close(self) -> None:
+        self.ray.shutdown()
+
+
+def keep_dask_on_loopback() -> None:
+    """Dask looks up its own address by connecting a socket to a public DNS server."""
+    utils: Any = importlib.import_module("distributed.utils")
+    utils._get_ip = lambda *_, **__: "127.0.0.1"
+
+
+class Dask:
+    """Dask's futures on a cluster of processes that listens only on loopback."""
+
+    def __init__(self) -> None:
+        from distributed import Client, LocalCluster
+
+        keep_dask_on_loopback()
+        self.cluster = LocalCluster(
+            n_workers=WORKERS,
+            threads_per_worker=1,
+            host="127.0.0.1",
+            dashboard_address="127.0.0.1:0",
+            worker_dashboard_address="127.0.0.1:0",
+            scheduler_kwargs={"dashboard": False},
+        )
+        self.client = Client(self.cluster)
+
+    def map(self, function: Callable[..., Any], arguments: list[Any]) -> list[Any]:
+        if function is score:  # Dask searches every part of a direct argument for futures, so it recommends scatter for large arguments.
+            arguments = self.client.scatter(arguments, hash=False)
+        return self.client.gather(self.client.map(function, arguments, pure=False))
+
+    def graph(self, steps: int, seconds: float) -> list[int]:
+        tasks: dict[str, Any] = {}  # One graph is faster in Dask than a submission for each task.
+        last: list[str] = []
+        for step in range(steps):
+            keys = [f"burn-{seconds}-{step}-{i}" for i in range(WORKERS)]
+            tasks.update(dict.fromkeys(keys, (burn, seconds, *last)))
+            last = keys
+        return self.client.get(tasks, last)
+
+    @contextmanager
+    def simulator(self) -> Iterator[Callable[[int], int]]:
+        future = self.client.submit(Simulator, actor=True, pure=False)
+        actor = future.result()
+        yield lambda action: actor.step(action).result()
+
+    def close(self) -> None:
+        self.client.close()
+        self.cluster.close()
+
+
+class Multiprocessing:
+    """A Pool that gets its tasks one by one, and a Pipe to a process in place of an actor."""
+
+    def __init__(self) -> None:
+        self.context = multiprocessing.get_context("fork")
+        self.pool = self.context.Pool(WORKERS)
+
+    def map(self, function: Callable[..., Any], arguments: list[Any]) -> list[Any]:
+        return self.pool.map(function, arguments, chunksize=1)
+
+    def graph(self, steps: int, seconds: float) -> list[int]:
+        last: list[int] = []
+        for _ in range(steps):
+            last = self.pool.starmap(burn, [(seconds, *last)] * WORKERS, chunksize=1)
+        return last
+
+    @contextmanager
+    def simulator(self) -> Iterator[Callable[[int], int]]:
+        near, far = self.context.Pipe()
+
+        def serve() -> None:
+            simulator = Simulator()
+            while True:
+                far.send(simulator.step(far.recv()))
+
+        def step(action: int) -> int:
+            near.send(action)
+            return near.recv()
+
+        server = self.context.Process(target=serve, daemon=True)
+        server.start()
+        yield step
+        server.kill()
+        server.join()
+
+    def close(self) -> None:
+        self.pool.close()
+        self.pool.join()
+
+
+System = RayApi | Dask | Multiprocessing
+SYSTEMS: dict[str, Callable[[], System]] = {
+    "mobula": partial(RayApi, "mobula"),
+    "ray": partial(RayApi, "ray"),
+    "dask": Dask,
+    "multiprocessing": Multiprocessing,
+}
+
+
+def usage() -> dict[str, float]:
+    """Returns the CPU seconds of the driver, of Mobula's node and of all other processes below the driver, and their context switches."""
+    totals = dict.fromkeys(("driver", "node", "workers", "switches"), 0.0)
+    processes = [Path(f"/proc/{os.getpid()}")]
+    for process in processes:  # the list grows meanwhile
+        with suppress(OSError):  # the process or a thread has exited
+            role = "driver" if process is processes[0] else "workers" if "python" in (process / "exe").readlink().name else "node"
+            for thread in (process / "task").iterdir():
+                nanoseconds, _, switches = map(int, (thread / "schedstat").read_text().split())
+                totals[role] += nanoseconds / 1e9
+                totals["switches"] += switches
+                processes += [Path("/proc", child) for child in (thread / "children").read_text().split()]
+    return totals
+
+
+def timed(tasks: int, work: Callable[[], Any], expected: Callable[[], Any]) -> dict[str, float]:
+    """Returns the seconds that the work takes, and the figures of `usage` for one task."""
+    before, start = usage(), time.perf_counter()
+    result = work()
+    seconds, after = time.perf_counter() - start, usage()
+    if result != expected():
+        raise AssertionError("a workload has returned a wrong result")
+    return {"seconds": seconds, **{name: (after[name] - before[name]) / tasks for name in after}}
+
+
+def independent(system: System, tasks: int, seconds: float) -> dict[str, float]:
+    return timed(tasks, lambda: system.map(burn, [seconds] * tasks), lambda: [1] * tasks)
+
+
+def graph(system: System, tasks: int, seconds: float) -> dict[str, float]:
+    steps = tasks // WORKERS
+    return timed(tasks, lambda: system.graph(steps, seconds), lambda: [steps] * WORKERS)
+
+
+def actor(system: System, calls: int) -> dict[str, float]:
+    with system.simulator() as step:
+        step(0)  # waits for the process
+        return timed(calls, lambda: [step(1) for _ in range(calls)], lambda: list(range(1, calls + 1)))
+
+
+def dicts(system: System, tasks: int, size: int) -> dict[str, float]:
+    batches = [[{"id": i, "name": f"user {i}", "tags": ["new", task]} for i in range(size)] for task in range(tasks)]
+    return timed(tasks, lambda: system.map(score, batches), lambda: list(map(score, batches)))
+
+
+def smallest_efficient_task(system: System, pattern: Callable[[System, int, float], dict[str, float]]) -> dict[str, float]:
+    """Returns Task Bench's METG(50%): the task length at which the workers spend half of the time in tasks.
+
+    It halves or doubles the length until the efficiency crosses 50 %, and interpolates between the last two lengths.
+    """
+
+    def efficiency(seconds: float) -> float:
+        steps = max(8, round(SWEEP_SECONDS / seconds))
+        return steps * seconds / pattern(system, steps * WORKERS, seconds)["seconds"]
+
+    seconds = 1e-3
+    now = efficiency(seconds)
+    factor = 0.5 if now >= 0.5 else 2
+    while 1e-6 < seconds < 0.1:
+        then = efficiency(seconds * factor)
+        if (then >= 0.5) != (now >= 0.5):
+            return {"seconds": seconds * factor ** ((now - 0.5) / (now - then))}
+        seconds, now = seconds * factor, then
+    return {"seconds": math.nan}
+
+
+WORKLOADS: dict[str, Callable[[System], dict[str, float]]] = {
+    "empty": lambda system: independent(system, 5_000, 0),
+    "short": lambda system: independent(system, 10_000, 100e-6),
+    "long": lambda system: independent(system, 2_000, 1e-3),
+    "graph": lambda system: graph(system, 4_000, 100e-6),
+    "actor": lambda system: actor(system, 5_000),
+    "dicts": lambda system: dicts(system, 100, 5_000),
+    "metg-independent": lambda system: smallest_efficient_task(system, independent),
+    "metg-graph": lambda system: smallest_efficient_task(system, graph),
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("system", choices=SYSTEMS)
+    parser.add_argument("workloads", nargs="+", choices=WORKLOADS)
+    options = parser.parse_args()
+    system = SYSTEMS[options.system]()
+    try:
+        independent(system, 20, 0.02)  # starts the workers, and gives them the code
+        independent(system, 200, 0)
+        dicts(system, 4, 10)
+        for name in options.workloads:
+            print("figures:", json.dumps({"workload": name, **WORKLOADS[name](system)}), flush=True)
+    finally:
+        system.close()
+
+
+if __name__ == "__main__":
+    main()
+elif __name__ == "__mp_main__":  # a worker of Dask
+    keep_dask_on_loopback()
