@@ -17,6 +17,7 @@ extra:
     CHANGELOG.md: changelog.md
     CONTRIBUTING.md: contributing.md
     tests/bench/results/README.md: benchmarks/index.md
+    tests/bench/results/workloads.md: benchmarks/workloads.md
     tests/bench/results/two-cores-shared.md: benchmarks/go.md
     tests/bench/results/python-two-cores-shared.md: benchmarks/python.md
     tests/bench/results/libraries-two-cores-shared.md: benchmarks/libraries.md
@@ -141,6 +142,7 @@ nav:
       - python/coming-from-ray.md
       - Benchmarks:
           - Overview: benchmarks/index.md
+          - Tasks that do work: benchmarks/workloads.md
           - Go: benchmarks/go.md
           - Python: benchmarks/python.md
           - Libraries: benchmarks/libraries.md
