@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -25,8 +26,8 @@ func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
 	err := c.raw.Read(func(fd uintptr) bool {
 		for {
 			n, oobn, rerr = r.receiveNow(fd, b, c.rawSyscalls)
-			if rerr != unix.EINTR {
-				return rerr != unix.EAGAIN
+			if !errors.Is(rerr, unix.EINTR) {
+				return !errors.Is(rerr, unix.EAGAIN)
 			}
 		}
 	})

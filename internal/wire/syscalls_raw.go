@@ -12,7 +12,7 @@ const hasRawSyscalls = true
 
 // rawWrite is write(2) without Go's scheduler. The descriptor must be non-blocking.
 func rawWrite(fd uintptr, b []byte) (int, error) {
-	n, _, errno := unix.RawSyscall(unix.SYS_WRITE, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b))) //nolint:gosec // a system call needs the address
+	n, _, errno := unix.RawSyscall(unix.SYS_WRITE, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
 	if errno != 0 {
 		return 0, errno
 	}
@@ -25,7 +25,7 @@ func rawReceive(fd uintptr, b, oob []byte) (n, oobn int, err error) {
 	part.SetLen(len(b))
 	m := unix.Msghdr{Iov: &part, Iovlen: 1, Control: &oob[0]}
 	m.SetControllen(len(oob))
-	count, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, fd, uintptr(unsafe.Pointer(&m)), recvFlags|unix.MSG_DONTWAIT) //nolint:gosec // a system call needs the address
+	count, _, errno := unix.RawSyscall(unix.SYS_RECVMSG, fd, uintptr(unsafe.Pointer(&m)), recvFlags|unix.MSG_DONTWAIT)
 	if errno != 0 {
 		return 0, 0, errno
 	}

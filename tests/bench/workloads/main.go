@@ -149,12 +149,12 @@ func records(ctx context.Context, tasks, size int) (time.Duration, error) {
 func smallestEfficientTask(ctx context.Context, p pattern) (time.Duration, error) {
 	before := 0.0
 	for length := 2 * time.Millisecond; length > time.Microsecond; length /= 2 {
-		steps := sweep / length
-		took, err := p(ctx, int(steps)*workers, length)
+		steps := int(sweep / length)
+		took, err := p(ctx, steps*workers, length)
 		if err != nil {
 			return 0, err
 		}
-		now := (steps * length).Seconds() / took.Seconds()
+		now := float64(steps) * length.Seconds() / took.Seconds()
 		if now < 0.5 && before >= 0.5 {
 			return time.Duration(float64(length) * math.Pow(2, (0.5-now)/(before-now))), nil
 		}
