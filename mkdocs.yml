@@ -146,6 +146,7 @@ nav:
           - Go: benchmarks/go.md
           - Python: benchmarks/python.md
           - Libraries: benchmarks/libraries.md
+          - scaling.md
       - changelog.md
       - upgrading.md
   - Internals:

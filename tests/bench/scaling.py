@@ -120,7 +120,7 @@ def node_seconds(nodes: Iterable[Any]) -> float:
 
 
 def shares(options: argparse.Namespace) -> dict[str, list[float]]:
-    """Returns the share of the ideal speed for each workload, and how many of the machine's CPU seconds it has used."""
+    """Returns the share of the ideal speed for each workload, and the CPU seconds of the machine and of the node managers."""
     count = options.nodes[0]
     cpus = count * CPUS_PER_NODE
     figures: dict[str, list[float]] = {}
@@ -128,8 +128,10 @@ def shares(options: argparse.Namespace) -> dict[str, list[float]]:
         address = nodes[0].address
         with go_driver(options.go_driver, address) if options.on == "Go" else python_driver(address) as run:
             for workload in WORKLOADS:
-                rounds, before = workload.rounds(cpus), machine_seconds()
-                figures[workload.name] = [sum(map(sum, rounds)) / cpus / run(rounds), machine_seconds() - before]
+                rounds, managers = workload.rounds(cpus), [] if options.on == "Ray" else nodes
+                machine_before, managers_before = machine_seconds(), node_seconds(managers)
+                share = sum(map(sum, rounds)) / cpus / run(rounds)
+                figures[workload.name] = [share, machine_seconds() - machine_before, node_seconds(managers) - managers_before]
     return figures
 
 
@@ -179,16 +181,20 @@ def measure(name: str, on: str, nodes: int, options: argparse.Namespace) -> dict
 
 def print_shares(options: argparse.Namespace) -> None:
     """Prints each share of the ideal speed beside its goal."""
-    print("| workload | nodes | driver | share of the ideal speed | goal | | CPU time of the machine, s |\n|---|--:|---|--:|--:|---|--:|")
+    print("| workload | nodes | driver | share of the ideal speed | goal | | CPU time of the machine, s | of the node managers, s |")
+    print("|---|--:|---|--:|--:|---|--:|--:|")
     for nodes in options.nodes or (2, 8, 32):
         for on in options.drivers:
             if on == "Ray" and nodes != RAY_NODES:
                 continue
             figures = measure("shares", on, nodes, options)
             for workload in WORKLOADS:
-                share, used = figures[workload.name]
+                share, used, by_managers = figures[workload.name]
                 goal = f"{workload.goal} | {'met' if share >= workload.goal else 'missed'}" if on != "Ray" and nodes <= workload.goal_nodes else "|"
-                print(f"| {workload.name} | {nodes} | {on} | {share:.3f} | {goal} | {used:.2f} |", flush=True)
+                print(
+                    f"| {workload.name} | {nodes} | {on} | {share:.3f} | {goal} | {used:.2f} | {f'{by_managers:.2f}' if by_managers else ''} |",
+                    flush=True,
+                )
 
 
 def print_costs(options: argparse.Namespace) -> None:
