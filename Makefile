@@ -400,7 +400,7 @@ $(CURDIR)/.venv-ray-clients/bin/python:
 	@$@ $(PIP_INSTALL) 'ray[default,serve]==2.60.0' || { rm -rf .venv-ray-clients; exit 1; }
 
 .PHONY: remote-test
-remote-test: remote-test-python ## Run the suites of the clients through the gateway.
+remote-test: remote-test-python remote-test-go remote-test-typescript ## Run the suites of the clients through the gateway.
 
 .PHONY: remote-test-python
 remote-test-python: python ## Run the tests of the Python client with remote drivers: directly, and then with the connection cut and delayed.
@@ -410,6 +410,22 @@ remote-test-python: python ## Run the tests of the Python client with remote dri
 	  MOBULA_BINARY="$(CURDIR)/bin/mobula" PYTHONPATH=tests/remote ../../.venv/bin/python -m pytest -q -p through_gateway --network="$$network" \
 	    -m 'not slow and not check' --ignore tests/libraries || exit 1; \
 	done
+
+.PHONY: remote-test-go
+remote-test-go: python typescript ## Run the tests of the Go client as remote drivers, likewise. tests/integration/testdata/not-remote.txt lists those left out.
+	@for network in plain cut; do \
+	  echo "==> go test: through the gateway, $$network"; \
+	  skip=$$(awk -v only="$$network:" '/^Test/ { print $$1 } $$1 == only { print $$2 }' tests/integration/testdata/not-remote.txt | paste -sd'|'); \
+	  MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_TEST_REMOTE=$$network $(NODE_OFFLINE) \
+	    go test -tags remote -short -count=1 -timeout 30m -skip "^($$skip)$$" ./tests/integration; \
+	done
+
+.PHONY: remote-test-typescript
+remote-test-typescript: python typescript ## Run the tests of the TypeScript client as remote drivers, likewise. test/remote-suite.ts lists those left out.
+	@go build -o bin/cutproxy ./tests/cutproxy/cmd/cutproxy
+	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
+	@cd clients/typescript && npx tsc --noCheck && \
+	  MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" $(NODE_OFFLINE) node build/test/remote-suite.js
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_PYTHON) ## Drive a node's HTTP port with Ray's own clients from PyPI. No Ray cluster is started.

@@ -76,8 +76,6 @@ func Open(t *testing.T, options ...mobula.InitOption) context.Context {
 // OpenUntil is Open for a test that ends the session itself.
 func OpenUntil(t *testing.T, options ...mobula.InitOption) (context.Context, func()) {
 	t.Helper()
-	start, cancel := context.WithTimeout(context.Background(), WaitLimit)
-	defer cancel()
 	name, value, _ := strings.Cut(raceExit, "=")
 	with := []mobula.InitOption{mobula.WithCPUs(2), mobula.WithWorkerEnv(envMark, os.Getenv(envMark)), mobula.WithWorkerEnv(name, value)}
 	with = append(with, options...)
@@ -89,6 +87,8 @@ func OpenUntil(t *testing.T, options ...mobula.InitOption) (context.Context, fun
 		address, stopRemote = remoteAddress(t, with)
 		with = append(with, address)
 	}
+	start, cancel := context.WithTimeout(context.Background(), WaitLimit)
+	defer cancel()
 	ctx, stop, err := mobula.Init(start, with...)
 	if err != nil {
 		t.Fatalf("open a session: %v", err)

@@ -1,8 +1,13 @@
 package harness
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io/fs"
 	"net/url"
 	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"sync"
@@ -57,7 +62,11 @@ func remoteAddress(t *testing.T, options []mobula.InitOption) (_ mobula.InitOpti
 	if address == "" {
 		address, stopNode = startOwnNode(t, cfg)
 	}
-	hostPort, token := Gateway(t, strings.TrimSuffix(strings.TrimPrefix(address, "unix:"), "node.sock"))
+	dir := strings.TrimSuffix(strings.TrimPrefix(address, "unix:"), "node.sock")
+	hostPort, token := Gateway(t, dir)
+	if err := linkExecutable(dir); err != nil {
+		t.Fatal(err)
+	}
 	Setenv(t, "RAY_AUTH_TOKEN", token)
 	wasRemote.Store(true)
 	if os.Getenv(envRemote) != "cut" {
@@ -73,6 +82,27 @@ func remoteAddress(t *testing.T, options []mobula.InitOption) (_ mobula.InitOpti
 		}
 		stopNode()
 	})
+}
+
+// linkExecutable puts this program where a gateway keeps the executables that it has received. Uploading it would take longer than most tests do.
+func linkExecutable(nodeDir string) error {
+	path, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	hash := sha256.Sum256(content)
+	snapshot := filepath.Join(nodeDir, "runtime", hex.EncodeToString(hash[:16]))
+	if err := os.MkdirAll(snapshot, 0o700); err != nil {
+		return err
+	}
+	if err := os.Symlink(path, filepath.Join(snapshot, "program")); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
 }
 
 // startOwnNode starts a node in place of the node that Init would start. Embedded finds its directory.
