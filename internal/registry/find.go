@@ -38,9 +38,10 @@ func NeedsLookup(address string) bool {
 
 // Find returns this machine's node for an address that NeedsLookup accepts. Its errors tell the user what to do.
 func Find(ctx context.Context, address string) (Node, error) {
-	if scheme, _, ok := strings.Cut(address, "://"); ok {
-		return Node{}, fmt.Errorf("the address %s cannot be used: Mobula has no remote client for %s://. Run the program on a machine of the cluster, "+
-			"and give it the HOST:PORT of the cluster's head, or %q", address, scheme, Auto)
+	if strings.Contains(address, "://") {
+		return Node{}, fmt.Errorf("the address %s does not name a node on this machine. Use the HOST:PORT of the cluster's head, or %q, on a "+
+			"machine of the cluster. From another machine, a driver connects with mobula://, mobulas:// or ray://, and mobula submit with http:// or https://",
+			address, Auto)
 	}
 	if dir, err := DefaultDir(); address == Auto && err == nil && listens(ctx, dir) {
 		return Node{Dir: dir}, nil
