@@ -94,8 +94,23 @@ def footprint(pid: int) -> dict[str, int]:
     return {"MB": int(status["RssAnon"].split()[0]) // 1000, "files": len(os.listdir(f"/proc/{pid}/fd"))}
 
 
+def start_head() -> float:
+    """Returns the seconds until ``mobula ray start --head`` has returned. The head has a new home directory, so it also creates its token."""
+    ports = ["--port=0", "--dashboard-port=0", "--dashboard-agent-listen-port=0", "--ray-client-server-port=0"]
+    with tempfile.TemporaryDirectory() as home:
+        env = {"HOME": home, "TMPDIR": home, "PATH": os.environ["PATH"]}
+        start = time.monotonic()
+        try:
+            subprocess.run([find_binary(), "ray", "start", "--head", "--node-ip-address=127.0.0.2", *ports], env=env, check=True, capture_output=True)
+            return time.monotonic() - start
+        finally:
+            subprocess.run([find_binary(), "ray", "stop"], env=env, check=True, capture_output=True)
+
+
 def measure_mobula(burst: int, bursts: int, fill: int) -> bool:
     """Prints Mobula's rows, and reports whether they meet the targets."""
+    start = statistics.median(start_head() for _ in range(5))
+    print(f"| Mobula | ray start --head, median of 5 | {start:.3f} s | |", flush=True)
     with mobula_head() as (client, pid):
         latency = one_at_a_time(client, 10)
         print(f"| Mobula | one submission, median of 10 | {latency:.3f} s | |", flush=True)
@@ -107,7 +122,7 @@ def measure_mobula(burst: int, bursts: int, fill: int) -> bool:
             after = footprint(pid)
             memory.append(after["MB"])
             print(f"| Mobula | {burst} at once, burst {number} | {seconds:.1f} s | {json.dumps(after)} |", flush=True)
-    return latency < 1 and (fill == 0 or memory[-1] <= GROWTH_MAX * memory[0])
+    return start < 1 and latency < 1 and (fill == 0 or memory[-1] <= GROWTH_MAX * memory[0])
 
 
 def measure_ray(python: Path, burst: int) -> None:
@@ -130,7 +145,7 @@ def main() -> None:
     if options.only != "mobula":
         measure_ray(options.ray_python or install(ROOT / ".venv-ray-jobs", RAY.replace("ray", "ray[default]")), options.ray_burst)
     if not met:
-        sys.exit("Mobula has missed a target: a submission within one second, or flat memory")
+        sys.exit("Mobula has missed a target: a head or a submission within one second, or flat memory")
 
 
 if __name__ == "__main__":
