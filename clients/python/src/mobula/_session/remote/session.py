@@ -45,7 +45,9 @@ class RemoteSession(Session):
         """Returns the value of an object. The timeout includes its download."""
         return super().get_one(object_id) if timeout is None else self.get((object_id,), timeout)[0]
 
-    def get(self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True) -> list[Stored]:
+    def get(
+        self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True, meanwhile: Callable[[list[Stored]], None] | None = None
+    ) -> list[Stored]:
         """Returns the values of objects. The timeout includes their downloads."""
         with self._store.getting(ids, timeout):
-            return super().get(ids, timeout, release_cpu=release_cpu)
+            return super().get(ids, timeout, release_cpu=release_cpu, meanwhile=meanwhile)
