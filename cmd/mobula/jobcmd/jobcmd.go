@@ -3,6 +3,7 @@
 package jobcmd
 
 import (
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,7 +47,11 @@ func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 		if err != nil {
 			return err
 		}
-		return run(cmd, c, args)
+		err = run(cmd, c, args)
+		if _, untrusted := errors.AsType[x509.UnknownAuthorityError](err); untrusted {
+			return fmt.Errorf("%w\nName the certificate of the server's authority with --verify or in SSL_CERT_FILE", err)
+		}
+		return err
 	}
 	return cmd
 }

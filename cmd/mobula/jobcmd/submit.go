@@ -43,9 +43,20 @@ func NewSubmit() *cobra.Command {
 		if o.noWait {
 			return printf(cmd, "%s\n", id)
 		}
-		cmd.PrintErrf("Submitted %s. It keeps running after Ctrl-C. To stop it: mobula submission stop %s\n", id, shellCommand([]string{id}))
+		cmd.PrintErrf("Submitted %s. It keeps running after Ctrl-C. To stop it: %s\n", id, stopCommand(cmd, id))
 		return followToExit(cmd, c, id)
 	})
+}
+
+// stopCommand returns the command that stops a submission of cmd. It leaves out --headers, which may contain a secret.
+func stopCommand(cmd *cobra.Command, id string) string {
+	words := []string{"mobula", "submission", "stop"}
+	for _, name := range []string{"address", "verify"} {
+		if flag := cmd.Flag(name); flag.Changed {
+			words = append(words, "--"+name, flag.Value.String())
+		}
+	}
+	return shellCommand(append(words, id))
 }
 
 // followToExit follows a log, and makes the submission's outcome that of the command.
