@@ -228,6 +228,9 @@ func TestTheSecondPortServesOnlyDriversAndSharesTheCertificate(t *testing.T) {
 	wantRefusal(t, relay.Config{Address: "mobulas://" + second, Token: clusterToken}, unavailable, "cannot trust")
 	wantRefusal(t, relay.Config{Address: "mobulas://" + second, CAFile: api.KeyFile}, invalid, "no certificate")
 	wantRefusal(t, relay.Config{Address: "mobulas://" + other.Listener.Addr().String(), CAFile: api.CertFile}, unavailable, "does not accept remote drivers")
+	plain := httptest.NewServer(http.NotFoundHandler())
+	defer plain.Close()
+	wantRefusal(t, relay.Config{Address: "mobulas://" + plain.Listener.Addr().String()}, unavailable, "does not serve HTTPS")
 	access := c.access
 	access.URL = "https://" + second
 	err := httproute.Decode(must(access.Client().Do(must(access.NewRequest(t.Context(), http.MethodGet, "/api/version", nil)))), nil) //nolint:bodyclose // Decode closes it.

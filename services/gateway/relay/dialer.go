@@ -33,6 +33,7 @@ const (
 	retryFirst, retryMax = 20 * time.Millisecond, 3 * time.Second
 
 	unreachableHint = "check the address, and that the head runs with --dashboard-host 0.0.0.0 or that its port is forwarded"
+	plainHint       = "start the head with --dashboard-tls-cert and --dashboard-tls-key, or use mobula:// in a private network"
 	tokenHint       = "set RAY_AUTH_TOKEN to the cluster's token, or to a token with the role submit"
 )
 
@@ -93,6 +94,9 @@ func (d *dialer) open(ctx context.Context) (link.Socket, error) {
 		}
 		if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 			return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "name the certificate of its authority in "+envCAFile, "cannot trust %s: %v", d.url, err)
+		}
+		if errors.Is(err, http.ErrSchemeMismatch) {
+			return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, plainHint, "%s does not serve HTTPS", d.url)
 		}
 		_, unknownHost := errors.AsType[*net.DNSError](err)
 		if unknownHost || errors.Is(err, syscall.ECONNREFUSED) || d.attempts == firstAttempts || !pause.Wait(ctx) {
