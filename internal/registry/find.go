@@ -83,8 +83,8 @@ func runningNodes(ctx context.Context) []*entry {
 // only returns the oldest node, if all nodes belong to its cluster.
 func only(nodes []*entry) (Node, error) {
 	if len(nodes) == 0 {
-		return Node{}, fmt.Errorf("could not find any running Mobula node of this user on this machine: start one with `mobula up` or `mobula join`, "+
-			"or give the directory of a node in place of %q", Auto)
+		return Node{}, fmt.Errorf("could not find any running Mobula node of this user on this machine: start one with `mobula up`, `mobula join` "+
+			"or `mobula ray start`, or give the directory of a node in place of %q", Auto)
 	}
 	first := slices.Concat(nodes[0].Own, nodes[0].Servers)
 	for _, other := range nodes[1:] {
@@ -116,7 +116,8 @@ func match(ctx context.Context, nodes []*entry, address string) (Node, error) {
 		return Node{Dir: nodes[i].Dir, Indirect: !slices.ContainsFunc(nodes[i].Own, isWildcard)}, nil
 	}
 	return Node{}, fmt.Errorf("no Mobula node runs at %s: start one with `mobula up` and `--listen %[1]s`, or, if that cluster runs on other "+
-		"machines, add this one with `mobula join %[1]s --token TOKEN`. A program needs a node of its own user on its own machine%s", address, describe(nodes))
+		"machines, add this one with `mobula join %[1]s --token TOKEN`. A program on a machine without a node can also connect to "+
+		"the dashboard's port, with the address mobula://HOST%s", address, describe(nodes))
 }
 
 // isWildcard reports whether a listener's HOST:PORT stands for all addresses of the machine.

@@ -90,7 +90,7 @@ func TestAddressFindsTheNodeOfItsCluster(t *testing.T) { //nolint:paralleltest /
 	wantNode(t, "localhost:6381", Node{Dir: server.dir, Indirect: true})
 	wantNode(t, "127.0.0.2:6380", Node{Dir: other.dir})
 	wantError(t, "203.0.113.7:6380", "mobula join 203.0.113.7:6380", member.dir, other.dir)
-	wantError(t, "192.0.2.1:6379", "no Mobula node runs at 192.0.2.1:6379")
+	wantError(t, "192.0.2.1:6379", "no Mobula node runs at 192.0.2.1:6379", "mobula://HOST")
 	wantError(t, "ray://192.0.2.1:10001", "does not name a node on this machine")
 }
 
