@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import textwrap
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -70,6 +71,11 @@ def run(directory: Path, program: str, *runner: str, **variables: str) -> str:
     done = subprocess.run(command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, timeout=3 * SECONDS, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
+
+
+def await_downloads() -> None:
+    """Waits for the threads of finished downloads, which keep their copies alive until they exit."""
+    eventually(lambda: all(thread.name != "mobula-download" for thread in threading.enumerate()), "the exit of the threads that download")
 
 
 def test_a_program_runs_with_its_own_modules_and_without_anything_of_linux(address: str, tmp_path: Path) -> None:
@@ -136,6 +142,7 @@ def test_a_copy_is_reused_while_it_has_a_view_and_a_timeout_includes_the_downloa
     with mobula.init(address):
         ref = mobula.put(numpy.ones(MIB, "uint8"))
         view, relay = mobula.get(ref), process.node._process
+        await_downloads()
         relay.send_signal(signal.SIGSTOP)
         try:
             os.waitid(os.P_PID, relay.pid, os.WSTOPPED)
@@ -154,11 +161,14 @@ def test_transfers_fail_when_the_relay_is_gone(address: str) -> None:
     with mobula.init(address):
         ref = mobula.put(bytes(MIB))
         mobula.get(ref)
-        process.node._process.kill()
-        process.node._process.wait()
+        await_downloads()
+        relay = process.node
+        relay._process.kill()
+        relay._process.wait()
         for transfer in (lambda: mobula.get(ref), lambda: mobula.put(bytes(MIB))):
             with pytest.raises(RayError, match=f"the connection to the cluster at {address} ended"):
                 transfer()
+    assert not os.path.exists(relay.directory)
 
 
 def test_init_says_why_it_cannot_connect(address: str, monkeypatch: pytest.MonkeyPatch) -> None:

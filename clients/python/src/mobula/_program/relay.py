@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import threading
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -30,7 +31,7 @@ class Relay:
         """Connects to a cluster. Raises ConnectionError, or ValueError for a malformed address."""
         import subprocess
 
-        self.address = address
+        self.address, self.directory = address, ""
         try:
             self._process: subprocess.Popen[bytes] = subprocess.Popen(
                 [find_binary(), "relay", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
@@ -43,7 +44,7 @@ class Relay:
             self._process.terminate()  # It has no session yet, so nothing is lost.
             self.stop()
             raise
-        self.directory: str = ready["dir"]
+        self.directory = ready["dir"]
         self.url: str = ready["url"]
 
     def _await_ready(self) -> dict[str, Any]:
@@ -86,7 +87,8 @@ class Relay:
             assert pipe is not None
             pipe.close()
         try:
-            self._process.wait(_STOP_SECONDS)
+            if self._process.wait(_STOP_SECONDS) < 0 and self.directory:  # A relay that was killed has left its copies of the job's files.
+                shutil.rmtree(self.directory, ignore_errors=True)
         except subprocess.TimeoutExpired:
             try:
                 threading.Thread(target=self._process.wait, name="mobula-relay", daemon=True).start()
