@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import sys
 import threading
+from collections.abc import Callable
 from types import FrameType
 from typing import Any, NoReturn
 
@@ -21,23 +22,31 @@ class _Request:
 
     def __init__(self, code: object) -> None:
         self._statuses = _statuses  # the module's variables may be gone when __del__ runs
-        self._statuses[id(self)] = 0 if code is None else int(code) if isinstance(code, int) else 1
+        self._statuses[id(self)] = 0 if code is None else code % 256 if isinstance(code, int) else 1
 
     def __del__(self, get_frame: Any = sys._getframe) -> None:
         if get_frame().f_back is not None:  # the program has caught the exception; otherwise the interpreter has
             self._statuses.pop(id(self), None)
 
 
-def watch_sys_exit() -> None:
-    """Replaces ``sys.exit`` by a function that behaves the same, and notes its argument."""
-    original = sys.exit
+class _Exit:
+    """Takes the place of ``sys.exit``. It is not a function, because a function that is stored in a class would become a method."""
 
-    @functools.wraps(original)
-    def exit(status: Any = None, /) -> NoReturn:
+    def __init__(self, original: Callable[[Any], NoReturn]) -> None:
+        self._original = original
+        functools.update_wrapper(self, original)
+
+    def __call__(self, status: Any = None, /) -> NoReturn:
         _request = _Request(status) if _main_frame is not None and _on_main_thread() else None
-        original(status)
+        self._original(status)
 
-    sys.exit = exit
+    def __reduce__(self) -> str:
+        return "exit"  # a name in the module sys, which update_wrapper has made this object's module
+
+
+def watch_sys_exit() -> None:
+    """Replaces ``sys.exit`` by an object that behaves the same, and notes its argument."""
+    sys.exit = _Exit(sys.exit)
 
 
 def watch_main_module() -> None:
