@@ -285,7 +285,11 @@ func wantError(t testing.TB, got *mobulav1.ErrorValue, kind mobulav1.ErrorKind, 
 // wantGoodbye wants the session to fail.
 func (p *peer) wantGoodbye(kind mobulav1.ErrorKind, says string) {
 	p.t.Helper()
-	wantError(p.t, expect[mobulav1.Goodbye](p, mobulav1.FrameKind_FRAME_KIND_GOODBYE).GetError(), kind, says)
+	lost := expect[mobulav1.Goodbye](p, mobulav1.FrameKind_FRAME_KIND_GOODBYE).GetError()
+	wantError(p.t, lost, kind, says)
+	if lost.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
+		p.t.Errorf("the error does not say that pending calls may have executed: %v", lost)
+	}
 	if _, _, err := p.ReadFrame(); !errors.Is(err, io.EOF) {
 		p.t.Errorf("after Goodbye: %v", err)
 	}

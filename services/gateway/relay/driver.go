@@ -189,7 +189,9 @@ func (d *driver) finish(conn *wire.Conn, reason *link.ClosedError) {
 	case !d.welcomed.Load():
 		_ = conn.Send(mobulav1.FrameKind_FRAME_KIND_REFUSED, &mobulav1.Refused{Error: reason.Value()})
 	case reason.Kind != mobulav1.ErrorKind_ERROR_KIND_UNSPECIFIED:
-		_ = conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: reason.Message, Error: reason.Value()})
+		lost := reason.Value() // It becomes the error of every call that has no result yet.
+		lost.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
+		_ = conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: reason.Message, Error: lost})
 	}
 	_ = conn.Flush()
 	if socket, ok := conn.NetConn().(*net.UnixConn); ok {
