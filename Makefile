@@ -415,7 +415,7 @@ remote-test-python: python ## Run the tests of the Python client with remote dri
 remote-test-go: python typescript ## Run the tests of the Go client as remote drivers, likewise. tests/integration/testdata/not-remote.txt lists those left out.
 	@for network in plain cut; do \
 	  echo "==> go test: through the gateway, $$network"; \
-	  skip=$$(awk -v only="$$network:" '/^Test/ { print $$1 } $$1 == only { print $$2 }' tests/integration/testdata/not-remote.txt | paste -sd'|'); \
+	  skip=$$(awk '/^Test/ { print $$1 }' tests/integration/testdata/not-remote.txt | paste -sd'|'); \
 	  MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_TEST_REMOTE=$$network $(NODE_OFFLINE) \
 	    go test -tags remote -short -count=1 -timeout 30m -skip "^($$skip)$$" ./tests/integration; \
 	done

@@ -52,6 +52,10 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 			}
 			held = append(held, ref)
 		}
+		// A remote driver's put returns before its last bytes have arrived. The answer to a query shows that the next put will not queue behind them.
+		if _, err := mobula.Explain(ctx, held[1]); err != nil {
+			t.Fatal(err)
+		}
 		t.Run("until their context ends, and says who holds what", func(t *testing.T) {
 			value := make([]byte, 80*mib) // on a busy machine that takes longer than the context lasts
 			short, cancel := context.WithTimeout(ctx, time.Second)
