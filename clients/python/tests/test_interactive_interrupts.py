@@ -33,7 +33,8 @@ _WAITS = {
     "future": "slow.remote().future().result()",
     "await": "import asyncio\nasync def main(): await slow.remote()\nasyncio.run(main())",
     "stream": "@mobula.remote\ndef items():\n    print('it began', flush=True); time.sleep(60); yield 1\nfor r in items.remote(): pass",
-    "put": "held = []\nprint('it began', flush=True)\nwhile True: held.append(mobula.put(bytearray(5 << 20)))",
+    # The first put imports modules. If Ctrl-C arrives while Python's import system handles a KeyError of its own, it prints two tracebacks.
+    "put": "held = [mobula.put(bytearray(5 << 20))]\nprint('it began', flush=True)\nwhile True: held.append(mobula.put(bytearray(5 << 20)))",
     "pool": "from mobula.util.multiprocessing import Pool\nPool(2).map(lambda x: (print('it began', flush=True), time.sleep(60)), range(4))",
     "as_completed": "from mobula.util import as_completed\nfor x in as_completed([slow.remote(), slow.remote()]): pass",
     "nested": "outer = mobula.remote(lambda: mobula.get(slow.remote()))\nmobula.get(outer.remote())",
