@@ -15,6 +15,9 @@ NOT_REMOTE = {
         "test_util_state.py::test_objects_are_listed", "test_util_state.py::test_nodes_workers_and_jobs_are_listed",
     ],
     "It limits the process whose pid the session reports, which is the relay.": ["test_util_state_logs.py::test_a_full_disk_stops_no_worker"],
+    "It expects the watchdog to name a stopped node. A remote driver has no watchdog, because its relay reports a silent node.": [
+        "test_interactive_programs.py::test_a_node_that_is_stopped_is_named_and_the_wait_goes_on",
+    ],
     "It counts the modules that are imported, and sitecustomize.py imports more.": ["test_api_lifecycle.py::test_import_is_light"],
     "They connect through the gateway by themselves.": ["test_remote_driver.py"],
 }  # fmt: skip

@@ -6,6 +6,7 @@ variables and import path, as tests expect. test_remote_driver.py has the tests 
 
 from __future__ import annotations
 
+import _thread
 import importlib
 import json
 import os
@@ -13,9 +14,10 @@ import signal
 import socket
 import subprocess
 import tempfile
+import threading
 import time
-from collections.abc import Mapping
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from mobula._program import hello
@@ -82,6 +84,46 @@ def _through_proxy(target: str, stack: ExitStack) -> str:
     return proxy.stdout.readline().strip()
 
 
+def _own_node(settings: Mapping[str, Any], stack: ExitStack) -> str:
+    """Starts a node in place of the node that init would start, and returns its directory."""
+    lifeline, node = start_node(find_binary(), settings)
+    stack.callback(node.stop)
+    stack.callback(_cut, lifeline)
+    return node.directory
+
+
+def _reach(directory: str, stack: ExitStack) -> str:
+    """Returns the remote address of the node in a directory, and sets its token."""
+    with open(f"{directory}/http-api.json") as file:
+        access = json.load(file)
+    target = access["url"].removeprefix("http://")
+    os.environ["RAY_AUTH_TOKEN"] = access["token"]
+    stack.callback(os.environ.pop, "RAY_AUTH_TOKEN", None)
+    return f"ray://{_through_proxy(target, stack) if os.environ[NETWORK] else target}"
+
+
+@contextmanager
+def _interrupts_postponed() -> Iterator[None]:
+    """Keeps Ctrl-C out of the block, which would leak what it is starting. The signal arrives later instead, as if the block had taken no time."""
+    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+        yield
+        return
+
+    def interrupt(delay: float) -> None:
+        time.sleep(delay)
+        os.kill(os.getpid(), signal.SIGINT)
+
+    began = time.monotonic()
+    delays: list[float] = []
+    signal.signal(signal.SIGINT, lambda *_: delays.append(time.monotonic() - began))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        for delay in delays:
+            _thread.start_new_thread(interrupt, (delay,))  # Thread.start waits for the thread, and must not be interrupted then.
+
+
 def install() -> None:
     """Changes ``init`` and ``Cluster`` in this process."""
     from mobula import cluster_utils
@@ -97,20 +139,12 @@ def install() -> None:
         if directory is not None and (settings or not os.path.exists(f"{directory}/http-api.json")):
             return open_session(directory, settings, *rest)
         with ExitStack() as stack:
-            if directory is None:
-                lifeline, node = start_node(find_binary(), settings)
-                stack.callback(node.stop)
-                stack.callback(_cut, lifeline)
-                directory = node.directory
-            with open(f"{directory}/http-api.json") as file:
-                access = json.load(file)
-            target = access["url"].removeprefix("http://")
-            os.environ["RAY_AUTH_TOKEN"] = access["token"]
-            stack.callback(os.environ.pop, "RAY_AUTH_TOKEN", None)
-            context = open_session(f"ray://{_through_proxy(target, stack) if os.environ[NETWORK] else target}", {}, *rest)
-            _record("session")
+            with _interrupts_postponed():
+                address = _reach(directory or _own_node(settings, stack), stack)
+            context = open_session(address, {}, *rest)
             stack.callback(process.node.stop)
             process.node.stop = stack.pop_all().close
+        _record("session")
         return context
 
     init._open, hello.make_remote_hello, cluster_utils.start_node = open_remotely, with_import_path, start_node
