@@ -23,7 +23,7 @@ func Main(m *testing.M) {
 			code = 1
 		}
 	}
-	os.Exit(code)
+	os.Exit(code) //nolint:forbidigo // TestMain is the main function of a test binary.
 }
 
 // find describes the goroutines that are still running when the limit has passed.
