@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import mmap
 import os
 import select
@@ -19,6 +20,7 @@ _WRITE, _READ, _SNAPSHOT = 1, 2, 3
 _PAUSE_MS = 50
 """A transfer that makes no progress calls its ``meanwhile`` function this often."""
 _GONE = (BrokenPipeError, ConnectionResetError, ConnectionRefusedError, FileNotFoundError)
+_NO_DESCRIPTOR = "this process has too many open files to copy data to or from the cluster. Close files, or raise the limit (`ulimit -n`)"
 
 
 def upload_value(directory: str, size: int, parts: Iterable[Buffer], meanwhile: Callable[[], object]) -> session_pb2.Grant | None:
@@ -50,7 +52,13 @@ def download_value(directory: str, block: value_pb2.Block, wanted: Callable[[], 
 
 @contextlib.contextmanager
 def _connection(directory: str) -> Iterator[socket.socket]:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
+    try:
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    except OSError as e:
+        if e.errno == errno.EMFILE:
+            raise OSError(errno.EMFILE, _NO_DESCRIPTOR) from None
+        raise
+    with sock:
         sock.connect(os.path.join(directory, "values.sock"))
         yield sock
 
