@@ -22,7 +22,7 @@ func (ab *actorTable) fenceDurable(a *actor, r *mobulav1.CommandResult) {
 
 // reportDeath tells the control plane that an actor is permanently dead, unless another node decides that.
 func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
-	if a.declined(death) {
+	if a.declined(death) || ab.loop.closing() && a.ownerMayRestart() {
 		a.deathRecordedByPeer = true
 	}
 	if a.deathRecordedByPeer {
@@ -48,6 +48,12 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 func (a *actor) declined(death *mobulav1.ErrorValue) bool {
 	l := a.creation.from.link
 	return l != nil && l.session != nil && a.lastWorker == nil && a.CreationTask() == &a.creation.Task && a.creation.Stopped() == nil && declines(death)
+}
+
+// ownerMayRestart reports whether another node owns an actor, and may restart it when this node is gone. The restarts that this node has
+// left do not tell, because its shutdown uses one of them.
+func (a *actor) ownerMayRestart() bool {
+	return a.creation.from.link != nil && a.tmpl.options.GetMaxRestarts() != 0 && !a.killed
 }
 
 // lostItsOwner reports whether an actor was stopped because the link to its owner broke. If the owner is alive, it restarts the actor.

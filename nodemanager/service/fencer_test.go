@@ -149,3 +149,33 @@ func TestAnAliasReachesAnActorOnAnotherNode(t *testing.T) {
 		t.Errorf("the call gives %q", got)
 	}
 }
+
+// The record of a final death would free the actor's name, although the actor runs again on another node.
+func TestAClosingNodeLeavesTheRestartOfAnActorToItsOwner(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere)
+	d := here.driver()
+	created := d.submit(d.template(anActor, options(farActor), restarts(1)))
+	far := there.worker()
+	far.done(far.executes(created), "made")
+	d.result(created, 0)
+
+	var a *actor
+	there.locked(func(n *Node) { a, n.loop.closed = n.actors.byID[created.id], true }) // Close would stop the recorder before it has sent much.
+	defer there.locked(func(n *Node) { n.loop.closed = false })
+	there.cut()
+	await(t, func() (why string) {
+		there.locked(func(*Node) {
+			if a.State() != lifecycle.Dead {
+				why = "the actor has not stopped"
+			}
+		})
+		return why
+	})
+	if err := there.n.recorder.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if deaths := there.control.sent(func(c *mobulav1.Command) bool { return c.GetMarkActorDead().GetNoRestart() }); len(deaths) > 0 {
+		t.Errorf("the closing node has recorded %v", deaths)
+	}
+}
