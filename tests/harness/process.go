@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -204,7 +205,7 @@ func StartNode(t *testing.T, cfg agent.Config) *Node {
 	n.Address, n.Join = says.Address, says.Join
 	t.Cleanup(func() { // after the sessions that the test has opened since
 		if Alive(p.PID()) && !t.Failed() {
-			CheckEmpty(t, n.Address, nil)
+			CheckEmpty(t, n.Address, runtime.GC) // An earlier session is still open, and releases only the refs that are collected.
 		}
 	})
 	return n
