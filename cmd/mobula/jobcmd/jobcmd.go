@@ -3,7 +3,6 @@
 package jobcmd
 
 import (
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,7 +47,7 @@ func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 			return err
 		}
 		err = run(cmd, c, args)
-		if _, untrusted := errors.AsType[x509.UnknownAuthorityError](err); untrusted {
+		if client.IsUntrusted(err) {
 			return fmt.Errorf("%w\nName the certificate of the server's authority with --verify or in SSL_CERT_FILE", err)
 		}
 		return err

@@ -228,3 +228,9 @@ func persist(ctx context.Context, call func() error) error {
 		}
 	}
 }
+
+// IsUntrusted reports whether a call has failed because the server's certificate is from an unknown authority.
+func IsUntrusted(err error) bool {
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
+	return untrusted
+}
