@@ -172,7 +172,7 @@ function checkLabelSelector(selector: Readonly<Record<string, unknown>>): void {
   }
 }
 
-/** Emits a warning unless it was emitted before. Options are often given anew for each call. */
+/** Emits a warning unless it was emitted before. A program often repeats its options for each call. */
 function warnOnce(message: string): void {
   if (warned.has(message) || warned.size >= WARNINGS) return;
   warned.add(message);
