@@ -26,6 +26,7 @@ extra:
     adr/: Design decisions
     checklists/: Checklists
     concepts/: Concepts
+    deploy/: Deploy
     libraries/: Libraries
     python/: Python
     reference/: Reference
@@ -121,6 +122,8 @@ nav:
       - remote-drivers.md
       - dashboard.md
       - tracing.md
+  - Deploy:
+      - Overview: deploy/index.md
   - Libraries:
       - libraries/data.md
       - libraries/train.md
