@@ -16,7 +16,7 @@ export const PATIENCE_MS = Number(process.env.MOBULA_TEST_PATIENCE_MS) || 90_000
 /** The directory services/dashboard/web. The tests run from build/test. */
 export const WEB = fileURLToPath(new URL("../../", import.meta.url));
 
-/** The line with which each program names its job. */
+/** The line with which each program names its job. It is one write, so that no line of a worker can land inside it. */
 export const JOB_LINE = /^job ([0-9a-f]{32})$/m;
 
 const MOBULA = process.env.MOBULA_BINARY || join(WEB, "../../../bin/mobula");

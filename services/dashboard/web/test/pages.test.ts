@@ -24,8 +24,8 @@ describe("the dashboard", () => {
   let large: string;
 
   before(async () => {
+    browser = await launch();
     cluster = new Cluster();
-    const launched = launch();
     await cluster.ready();
     stuck = await cluster.run("stuck.py");
     // A node remembers only its last 10,000 finished tasks, so the large job runs before the failing one.
@@ -33,7 +33,6 @@ describe("the dashboard", () => {
     const last = await cluster.run("failing.py");
     await last.program.exited;
     failing = last.job;
-    browser = await launched;
     tab = await Tab.open(browser, await cluster.link());
   });
 

@@ -35,5 +35,5 @@ mobula.get(tally.add.remote(1))
 counts = [parse.options(name=MARKUP).remote(load.remote(part)) for part in range(12)]
 total = merge.remote(*counts)
 mobula.wait([*counts, total], num_returns=13)
-print("job", mobula.get_runtime_context().get_job_id(), flush=True)
+print(f"job {mobula.get_runtime_context().get_job_id()}\n", end="", flush=True)
 mobula.get(total)

@@ -19,4 +19,4 @@ tasks = int(sys.argv[1])
 for start in range(0, tasks, BATCH):
     refs = [step.remote(index) for index in range(start, min(start + BATCH, tasks))]
     mobula.wait(refs, num_returns=len(refs))
-print("job", mobula.get_runtime_context().get_job_id(), flush=True)
+print(f"job {mobula.get_runtime_context().get_job_id()}\n", end="", flush=True)

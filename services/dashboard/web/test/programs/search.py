@@ -18,4 +18,4 @@ tune.Tuner(
     tune_config=tune.TuneConfig(metric="loss", mode="min"),
     run_config=tune.RunConfig(name="rates", storage_path=sys.argv[1], verbose=0),
 ).fit()
-print("job", mobula.get_runtime_context().get_job_id(), flush=True)
+print(f"job {mobula.get_runtime_context().get_job_id()}\n", end="", flush=True)

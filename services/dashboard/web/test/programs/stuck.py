@@ -47,11 +47,11 @@ weights = mobula.put(bytes(3 << 20))
 first, second = Peer.options(name="first").remote(), Peer.options(name="second").remote(mobula.put(b"seed"))
 mobula.get([first.ping.remote(), second.ping.remote()])
 pending = {watch.remote(): "watch", first.ask.remote(second, first): "ask", evaluate.remote(train.remote()): "evaluate"}
-print("job", mobula.get_runtime_context().get_job_id(), flush=True)
+print(f"job {mobula.get_runtime_context().get_job_id()}\n", end="", flush=True)
 while pending:
     [ref], _ = mobula.wait(list(pending))
     try:
         mobula.get(ref)
     except Exception as error:
-        print(pending[ref], "failed:", " ".join(str(error).split()), flush=True)
+        print(f"{pending[ref]} failed: {' '.join(str(error).split())}\n", end="", flush=True)
     del pending[ref]
