@@ -9,6 +9,8 @@ SHELL := bash
 .DELETE_ON_ERROR:
 # The tests start thousands of Python processes. Without bytecode files, each of them would compile the whole client again.
 unexport PYTHONDONTWRITEBYTECODE
+# An unbuffered `print` writes a line in pieces, and a worker's line can land between the pieces. Tests that need this variable set it.
+unexport PYTHONUNBUFFERED
 # The tests must not join the user's nodes, and the user's programs must not find the nodes of tests.
 TEST_TARGETS := unit go-test tools-test race-test types-test typescript-test package-test dashboard-test slow
 $(TEST_TARGETS): export MOBULA_ADDRESS :=
