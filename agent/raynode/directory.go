@@ -119,7 +119,7 @@ func Stop(ctx context.Context, grace time.Duration) (stopped int, err error) {
 
 // StopDir stops the node in one directory like Stop, and reports whether it was running.
 func StopDir(ctx context.Context, dir string, grace time.Duration) (ran bool, err error) {
-	ran, err = signalHolder(ctx, dir, unix.SIGTERM, grace)
+	ran, err = signalHolder(ctx, dir, unix.SIGINT, grace) // SIGTERM may start a drain.
 	if errors.Is(err, context.DeadlineExceeded) {
 		_, err = signalHolder(ctx, dir, unix.SIGKILL, killTimeout)
 	}

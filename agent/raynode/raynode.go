@@ -38,6 +38,8 @@ type Config struct {
 	// JoinTimeout is how long a member waits for its head at the start, and RejoinTimeout how long after it has lost its head. If
 	// RejoinTimeout is 0, the member does not join again.
 	JoinTimeout, RejoinTimeout time.Duration
+	// DrainTimeout is how long SIGTERM drains the node before it stops. With 0, the node stops without a drain.
+	DrainTimeout time.Duration
 	// Ready is called once, when the node first serves. If it fails, the node stops.
 	Ready func(*agent.Agent) error
 }
@@ -61,7 +63,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer cancel()
 	cfg.Node.Shutdown = func(string) { cancel() }
 	underNohup := signal.Ignored(syscall.SIGHUP)
-	defer agent.OnSignal(func(os.Signal) { cancel() })()
+	defer agent.DrainOnSignal(&cfg.Node, cfg.DrainTimeout, func(os.Signal) { cancel() })()
 	if underNohup {
 		signal.Ignore(syscall.SIGHUP)
 	}

@@ -67,7 +67,7 @@ func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error
 		if pid == 0 {
 			return fmt.Errorf("the node does not answer, and its process is not known: %w", err)
 		}
-		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
+		if err := syscall.Kill(pid, syscall.SIGINT); err != nil && !errors.Is(err, syscall.ESRCH) { // SIGTERM may start a drain.
 			return fmt.Errorf("stop process %d: %w", pid, err)
 		}
 	}

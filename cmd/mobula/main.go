@@ -15,6 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/cmd/mobula/jobcmd"
 	"github.com/mobula-dev/mobula/cmd/mobula/raycmd"
+	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/jobs"
@@ -36,8 +37,20 @@ func main() {
 		takeover.Exit(err)
 	case ok:
 		os.Exit(embedded(child))
+	case os.Getpid() == 1:
+		os.Exit(runInit())
 	}
 	os.Exit(run())
+}
+
+// runInit runs the command below this process, which is process 1 of a container.
+func runInit() int {
+	status, err := termination.RunInit()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "mobula:", err)
+		return exitFailed
+	}
+	return status
 }
 
 // embedded runs this process as the node of a Python or TypeScript driver, which cannot embed a node itself.

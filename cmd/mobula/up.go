@@ -18,6 +18,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
+	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/metrics"
 )
@@ -25,8 +26,8 @@ import (
 const upHelp = `Start a node: a control plane and a node manager in one process.
 
 In the foreground, the node runs until Ctrl-C, SIGTERM or "mobula down". A second signal stops it at
-once. With --detach it runs in the background, with its log in DIR/log and its process id in
-DIR/pid.
+once. With --drain-timeout, SIGTERM first drains the node. With --detach the node runs in the
+background, with its log in DIR/log and its process id in DIR/pid.
 
 Only one node can use a directory at a time. A node that restarts in its directory keeps its names,
 keys and job history, and logs the work that was lost.
@@ -94,13 +95,17 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("spill-bytes") {
 		cfg.SpillBytes = (*uint64)(&o.spill)
 	}
+	drain, err := termination.DrainTimeout(cmd)
+	if err != nil {
+		return &usageError{err: err, command: cmd.CommandPath()}
+	}
 	if ready := takeReadyPipe(); ready != nil {
-		return serveDetached(cmd, cfg, ready)
+		return serveDetached(cmd, cfg, drain, ready)
 	}
 	if o.detach {
 		return detach(cmd, cfg.Dir)
 	}
-	return serve(cmd.Context(), cfg, func(banner string) error {
+	return serve(cmd.Context(), cfg, drain, func(banner string) error {
 		_, err := io.WriteString(cmd.OutOrStdout(), banner)
 		return err
 	})
@@ -110,6 +115,7 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 func (o *upOptions) flags(cmd *cobra.Command) {
 	o.cluster.flags(cmd)
 	o.dashboard.nodeFlags(cmd)
+	termination.AddDrainFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "", "directory of the node (default: $XDG_RUNTIME_DIR/mobula, or else mobula in the user's cache directory)")
 	f.StringVar(&o.advertise, "advertise", "", "address that other nodes dial, `host[:port]`, if it differs from the listening address")
@@ -207,12 +213,13 @@ func (o *upOptions) logger(w io.Writer) (*slog.Logger, error) {
 	}
 }
 
-// serve runs a node until it is told to stop. It calls ready with the banner when the node is serving.
-func serve(ctx context.Context, cfg agent.Config, ready func(banner string) error) error {
+// serve runs a node until it is told to stop. It calls ready with the banner when the node is serving. SIGTERM first drains the
+// node for at most drain.
+func serve(ctx context.Context, cfg agent.Config, drain time.Duration, ready func(banner string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg.Shutdown = func(reason string) { cancel(errors.New("shutdown requested: " + reason)) }
-	stop := agent.OnSignal(func(s os.Signal) { cancel(fmt.Errorf("signal: %v", s)) })
+	stop := agent.DrainOnSignal(&cfg, drain, func(s os.Signal) { cancel(fmt.Errorf("signal: %v", s)) })
 	defer stop()
 	for {
 		err := serveEpoch(ctx, cfg, ready)

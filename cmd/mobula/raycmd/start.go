@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/raynode"
+	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/internal/raytoken"
@@ -119,6 +120,9 @@ func newLaunch(cmd *cobra.Command, program Program, flags *nodeFlags, ip string)
 		return nil, err
 	}
 	if l.cfg.Node, err = flags.config(cmd, l.binding); err != nil {
+		return nil, usage(cmd, err)
+	}
+	if l.cfg.DrainTimeout, err = termination.DrainTimeout(cmd); err != nil {
 		return nil, usage(cmd, err)
 	}
 	l.cfg.Node.Build, l.cfg.Password, l.cfg.JoinTimeout = program.Version, flags.usablePassword(), flags.joinTimeout
