@@ -1,0 +1,32 @@
+# Mobula with Python, and with the commands mobula, ray and serve. Build it in the root of the checkout:
+#
+#   docker build --file deploy/Dockerfile --tag mobula:dev .
+#
+# `make image` builds an equivalent image without Docker. Both read the lists in deploy/image.
+
+FROM golang:1.26-bookworm AS wheels
+RUN apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
+RUN python3 -m venv /builder
+COPY . /source
+RUN /builder/bin/pip wheel --no-deps --wheel-dir /wheels /source/clients/python /source/clients/python-ray
+
+FROM debian:bookworm-slim
+RUN --mount=source=deploy/image,target=/lists \
+    apt-get update \
+    && grep -v '^#' /lists/packages.txt | xargs apt-get install --yes --no-install-recommends \
+    && rm -rf /var/lib/apt/lists/* \
+    && useradd --uid 1000 --gid 0 --create-home --shell /bin/bash mobula \
+    && chmod 770 /home/mobula \
+    && install --directory --owner 1000 /opt/mobula \
+    && echo 'PATH=/opt/mobula/bin:$PATH' > /etc/profile.d/mobula.sh
+
+# `make image` reads USER, WORKDIR, ENV and CMD from here. The user is a number, so that Kubernetes can verify runAsNonRoot.
+USER 1000:0
+WORKDIR /home/mobula
+ENV HOME=/home/mobula LANG=C.UTF-8 PATH=/opt/mobula/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin
+RUN --mount=source=deploy/image,target=/lists \
+    --mount=from=wheels,source=/builder,target=/builder \
+    --mount=from=wheels,source=/wheels,target=/wheels \
+    /usr/bin/python3 -m venv --without-pip /opt/mobula \
+    && /builder/bin/pip --python /opt/mobula/bin/python install --no-cache-dir --no-deps --requirement /lists/requirements.txt /wheels/*.whl
+CMD ["bash"]
