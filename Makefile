@@ -38,6 +38,8 @@ PROGRAM_SEEDS ?= 100
 PROGRAM_FLAGS ?=
 # The commit whose nodes `make upgrade-test` runs beside the current ones.
 UPGRADE_FROM ?= 688c983
+# The name of the image that `make image` builds.
+IMAGE ?= mobula:dev
 # The Python for .venv (3.11 or newer).
 PYTHON ?= python3
 # How bin/mobula is built. The Go tests and `make check` use plain `go build`, whose compiled packages the tests and linters share.
@@ -166,7 +168,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := clients/python-ray examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
+PYTHON_OUTSIDE := clients/python-ray deploy tests/kubernetes examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -361,7 +363,7 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@echo "==> send random types between the languages, with $(TYPE_SEEDS) seeds"
 	@go test -timeout 120m -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 	@tools/fuzz.sh $(FUZZ_TIME)
-	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test remote-test
+	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test remote-test kubernetes-test
 	@PYTEST_ADDOPTS='-n $(TEST_JOBS) --dist loadfile' tools/conda-test.sh suite
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
@@ -445,6 +447,17 @@ upgrade-test: python .bin/mobula-$(UPGRADE_FROM) ## Run random programs on nodes
 	@echo "==> pytest: upgrade from $(UPGRADE_FROM)"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(UPGRADE_FROM)" \
 	  ../../.venv/bin/python -m pytest -q -m slow tests/test_random_programs.py
+
+.PHONY: image
+image: build .venv/built ## Build the image of deploy/Dockerfile without Docker, as bin/mobula-image.tar. It needs Debian 12.
+	@echo "==> deploy/image/build.py"
+	@.venv/bin/python deploy/image/build.py --binary bin/mobula --cache .bin/image --name $(IMAGE) --output bin/mobula-image.tar
+
+.PHONY: kubernetes-test
+kubernetes-test: override IMAGE := mobula:dev
+kubernetes-test: image ## Run the image on a real Kubernetes with KubeRay, in namespaces of its own. It needs root and micromamba.
+	@echo "==> pytest: Kubernetes"
+	@cd tests/kubernetes && ../../.venv/bin/python -m harness run ../../.venv/bin/python -m pytest
 
 .PHONY: collector-test
 collector-test: python typescript .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector, which takes minutes to build.
