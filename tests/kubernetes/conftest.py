@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Generator, Iterator
 
 import pytest
-from harness.kubectl import Namespace
+from harness.kubectl import Namespace, has_condition
 from harness.layout import IMAGE_ARCHIVE, KUBERAY, LOGS, NODE_NAME
 from harness.waiting import wait_for
 
@@ -40,11 +40,13 @@ def kube(image: None) -> Iterator[Namespace]:
 def kuberay() -> Iterator[None]:
     """Runs the unmodified KubeRay operator, as a process on the node."""
     cluster = Namespace("default")
-    for resource in ("rayclusters", "rayjobs", "rayservices"):
+    resources = ("rayclusters", "rayjobs", "rayservices")
+    for resource in resources:
         if not cluster.run("get", f"crd/{resource}.ray.io", "--ignore-not-found", "--output=name"):
             cluster.run("create", "--validate=false", f"--filename={KUBERAY}/ray.io_{resource}.yaml")
-        cluster.wait(f"crd/{resource}.ray.io", "condition=Established")
+    wait_for("the resources are served", lambda: all(has_condition(cluster.get(f"crd/{name}.ray.io"), "Established") for name in resources))
     flags = ["--enable-leader-election=false", "--metrics-addr=0", "--health-probe-bind-address=0"]
+    flags.append("--feature-gates=GCSFaultToleranceEmbeddedStorage=true")  # It allows a volume for the head.
     with open(LOGS / "ray-operator.log", "ab") as log, subprocess.Popen([KUBERAY / "ray-operator", *flags], stdout=log, stderr=log) as operator:
         try:
             yield
