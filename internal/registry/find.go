@@ -43,25 +43,25 @@ func Find(ctx context.Context, address string) (Node, error) {
 			"machine of the cluster. From another machine, a driver connects with mobula://, mobulas:// or ray://, and mobula submit with http:// or https://",
 			address, Auto)
 	}
-	if dir, err := DefaultDir(); address == Auto && err == nil && listens(ctx, dir) {
+	if address != Auto {
+		return match(ctx, runningNodes(ctx), address)
+	}
+	if nodes := nodesOfThisJob(ctx); len(nodes) > 0 {
+		return only(nodes)
+	}
+	if dir, err := DefaultDir(); err == nil && listens(ctx, dir) {
 		return Node{Dir: dir}, nil
 	}
-	if address == Auto {
-		return only(withoutOtherJobs(runningNodes(ctx)))
-	}
-	return match(ctx, runningNodes(ctx), address)
+	return only(withoutOtherJobs(runningNodes(ctx)))
 }
 
 // FindImplicit returns the node that a user means by giving no address: the default node, or else a node of "ray start". Unlike Auto, it
-// never means a node whose directory the user has chosen.
+// never means a node whose directory the user has chosen. For both, the nodes of the caller's Slurm job come first.
 func FindImplicit(ctx context.Context) (_ Node, found bool, _ error) {
-	if dir, err := DefaultDir(); err == nil && listens(ctx, dir) {
+	if dir, err := DefaultDir(); err == nil && listens(ctx, dir) && len(nodesOfThisJob(ctx)) == 0 {
 		return Node{Dir: dir}, true, nil
 	}
-	starts := RayStarts()
-	nodes := slices.DeleteFunc(runningNodes(ctx), func(e *entry) bool {
-		return !slices.ContainsFunc(starts, func(s RayStart) bool { return !s.OtherJob && s.Dir == e.Dir })
-	})
+	nodes := rayStartNodes(ctx)
 	if len(nodes) == 0 {
 		return Node{}, false, nil
 	}

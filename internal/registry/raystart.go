@@ -1,17 +1,19 @@
 package registry
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
 
 // rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to the node's directory,
-// and is named TIME-SLURM_JOB_ID, or TIME- outside Slurm. The Python client reads these links too.
+// and is named TIME.PID-SLURM_JOB_ID, or TIME.PID- outside Slurm. The Python client reads these links too.
 const rayStartsName = "ray"
 
 // RayStart is one run of "ray start" on this machine. Its node may be running, waiting for its head, or gone.
@@ -22,11 +24,12 @@ type RayStart struct {
 	OtherJob bool
 
 	link string
+	pid  int // of the node's process; 0 if it is not known
 }
 
-// RecordRayStart records a run of "ray start".
+// RecordRayStart records that this process is a run of "ray start".
 func RecordRayStart(dir string) error {
-	name := fmt.Sprintf("%020d-%s", time.Now().UnixNano(), slurmJob())
+	name := fmt.Sprintf("%020d.%d-%s", time.Now().UnixNano(), os.Getpid(), SlurmJob())
 	var errs []error
 	for _, place := range places() {
 		links := filepath.Join(place, rayStartsName)
@@ -53,8 +56,9 @@ func RayStarts() []RayStart {
 		for _, f := range files {
 			link := filepath.Join(place, rayStartsName, f.Name())
 			if dir, err := os.Readlink(link); err == nil {
-				_, job, _ := strings.Cut(f.Name(), "-")
-				starts = append(starts, RayStart{Dir: dir, OtherJob: slurmJob() != "" && job != slurmJob(), link: link})
+				run, job, _ := strings.Cut(f.Name(), "-")
+				pid, _ := strconv.Atoi(strings.TrimPrefix(filepath.Ext(run), "."))
+				starts = append(starts, RayStart{Dir: dir, OtherJob: SlurmJob() != "" && job != SlurmJob(), link: link, pid: pid})
 			}
 		}
 	}
@@ -62,10 +66,31 @@ func RayStarts() []RayStart {
 	return starts
 }
 
-// Forget removes the record.
-func (s RayStart) Forget() { _ = os.Remove(s.link) } // Another process may have removed it.
+// Forget removes the record of a run whose directory is missing, unless its process [mayRunUnseen].
+func (s RayStart) Forget() {
+	if !mayRunUnseen(s.pid) {
+		_ = os.Remove(s.link) // Another process may have removed it.
+	}
+}
 
-func slurmJob() string { return strings.ReplaceAll(os.Getenv("SLURM_JOB_ID"), "/", "_") }
+// SlurmJob returns the id of the Slurm job in which this process runs, or "".
+func SlurmJob() string { return strings.ReplaceAll(os.Getenv("SLURM_JOB_ID"), "/", "_") }
+
+// nodesOfThisJob returns the nodes that "ray start" runs in the caller's Slurm job. Outside Slurm there are none.
+func nodesOfThisJob(ctx context.Context) []*entry {
+	if SlurmJob() == "" {
+		return nil
+	}
+	return rayStartNodes(ctx)
+}
+
+// rayStartNodes returns the running nodes of "ray start", the oldest first. In a Slurm job it returns only those of that job.
+func rayStartNodes(ctx context.Context) []*entry {
+	starts := RayStarts()
+	return slices.DeleteFunc(runningNodes(ctx), func(e *entry) bool {
+		return !slices.ContainsFunc(starts, func(s RayStart) bool { return !s.OtherJob && s.Dir == e.Dir })
+	})
+}
 
 // withoutOtherJobs removes the nodes that "ray start" runs outside the caller's Slurm job. Jobs of one user may share a machine.
 func withoutOtherJobs(nodes []*entry) []*entry {

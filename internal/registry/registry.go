@@ -32,6 +32,8 @@ type entry struct {
 	Version int `json:"version"`
 	// Dir is the node's directory.
 	Dir string `json:"dir"`
+	// PID is the node's process. It is 0 in the entries of earlier versions.
+	PID int `json:"pid,omitempty"`
 	// Started is when the node became ready.
 	Started time.Time `json:"started"`
 	// Own are the addresses of the node itself, HOST:PORT. A node that is in no cluster has none.
@@ -75,7 +77,7 @@ func (r *Registration) Publish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.entry.Started = time.Now()
+	r.entry.Started, r.entry.PID = time.Now(), os.Getpid()
 	var errs []error
 	for _, place := range places() {
 		path := filepath.Join(place, name)
@@ -196,14 +198,23 @@ func read(ctx context.Context, place string) (running []*entry, stale []string) 
 		if text, err := os.ReadFile(path); filepath.Ext(path) != ".json" || err != nil || json.Unmarshal(text, &e) != nil || e.Version != version {
 			continue
 		}
-		if name, err := fileName(e.Dir); errors.Is(err, fs.ErrNotExist) || err == nil && name != f.Name() || !listens(ctx, e.Dir) {
+		switch name, err := fileName(e.Dir); {
+		case errors.Is(err, fs.ErrNotExist):
+			if !mayRunUnseen(e.PID) {
+				stale = append(stale, path)
+			}
+		case err == nil && name != f.Name() || !listens(ctx, e.Dir):
 			stale = append(stale, path)
-		} else {
+		default:
 			running = append(running, &e)
 		}
 	}
 	return running, stale
 }
+
+// mayRunUnseen reports whether the process of a node whose directory is missing may still be that node. Many Slurm sites give each job a
+// private /tmp, so one job cannot see the directories of another job on the same machine.
+func mayRunUnseen(pid int) bool { return pid > 0 && pid != os.Getpid() && syscall.Kill(pid, 0) == nil }
 
 // listens reports whether a node may be listening in a directory. A node that is too busy to accept a connection counts as listening.
 func listens(ctx context.Context, dir string) bool {

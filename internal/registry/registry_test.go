@@ -2,6 +2,8 @@ package registry
 
 import (
 	"crypto/rand"
+	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,6 +17,7 @@ func newMachine(t *testing.T) {
 	for _, name := range []string{"XDG_STATE_HOME", "XDG_RUNTIME_DIR", "TMPDIR"} {
 		t.Setenv(name, shortDir(t))
 	}
+	t.Setenv("SLURM_JOB_ID", "")
 }
 
 // shortDir returns a directory whose path is short enough for a socket.
@@ -131,6 +134,53 @@ func TestEntriesOfStoppedNodesAreIgnoredAndRemoved(t *testing.T) { //nolint:para
 	wantNode(t, Auto, Node{Dir: running.dir})
 	if files, err := os.ReadDir(places()[0]); err != nil || len(files) != 1 {
 		t.Errorf("the registry has %v, %v; want one entry", files, err)
+	}
+}
+
+func TestSlurmJobPrefersItsOwnNode(t *testing.T) {
+	newMachine(t)
+	dir, err := DefaultDir()
+	if err != nil || os.Mkdir(dir, 0o700) != nil {
+		t.Fatal("create the default directory:", err)
+	}
+	start(t, dir)
+	publish(t, "", "")
+	t.Setenv("SLURM_JOB_ID", "1")
+	own := publish(t, "", "")
+	if err := RecordRayStart(own.dir); err != nil {
+		t.Fatal(err)
+	}
+	for job, want := range map[string]string{"1": own.dir, "2": dir, "": dir} {
+		t.Setenv("SLURM_JOB_ID", job)
+		wantNode(t, Auto, Node{Dir: want})
+		if got, _, err := FindImplicit(t.Context()); got.Dir != want || err != nil {
+			t.Errorf("FindImplicit in job %q = %+v, %v; want %s", job, got, err, want)
+		}
+	}
+}
+
+func TestRecordsOfAMissingDirectoryStayWhileItsProcessRuns(t *testing.T) { //nolint:paralleltest // It sets environment variables.
+	newMachine(t)
+	place, missing := places()[0], filepath.Join(shortDir(t), "missing")
+	if err := os.MkdirAll(filepath.Join(place, rayStartsName), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	const noProcess = 1 << 30 // That is above the system's largest process id.
+	for _, pid := range []int{os.Getppid(), noProcess} {
+		link := filepath.Join(place, rayStartsName, fmt.Sprintf("1.%d-7", pid))
+		file := filepath.Join(place, fmt.Sprintf("%d.json", pid))
+		if err := errors.Join(os.Symlink(missing, link), write(file, entry{Version: version, Dir: missing, PID: pid})); err != nil {
+			t.Fatal(err)
+		}
+		publish(t, "", "").Close()
+		for _, s := range RayStarts() {
+			s.Forget()
+		}
+		for _, record := range []string{link, file} {
+			if _, err := os.Lstat(record); (err != nil) != (pid == noProcess) {
+				t.Errorf("%s: %v", record, err)
+			}
+		}
 	}
 }
 

@@ -219,10 +219,10 @@ def _find(address: str | None) -> str | None:
     if address == "local":
         return None
     if address in (None, "auto"):
-        directory = default_directory()
-        if _answers(directory):
+        directory, has_ray_start = default_directory(), any(map(_answers, lookup.ray_start_directories()))
+        if _answers(directory) and not (has_ray_start and os.environ.get("SLURM_JOB_ID")):  # A Slurm job's own node comes first.
             return directory
-        return lookup.look_up("auto") if address or any(map(_answers, lookup.ray_start_directories())) else None
+        return lookup.look_up("auto") if address or has_ray_start else None
     assert address is not None
     path = address.removeprefix("unix:")
     if os.path.isdir(path):
