@@ -33,7 +33,7 @@ type Config struct {
 	// Node configures the node, whose directory must come from NewDir. A head needs its SharedSecret. Run finds that of a member each time
 	// the member joins.
 	Node agent.Config
-	// Password is the secret of a member that finds no token. It may be empty.
+	// Password is the secret of a member that finds no token, or whose token the head refuses. It may be empty.
 	Password string
 	// JoinTimeout is how long a member waits for its head at the start, and RejoinTimeout how long after it has lost its head. If
 	// RejoinTimeout is 0, the member does not join again.
@@ -70,6 +70,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := claim(cfg.Node.Dir); err != nil {
 		return err
 	}
+	followAllocation(&cfg.Node)
 	err := runEpoch(ctx, cfg, cfg.JoinTimeout)
 	cfg.Ready = func(*agent.Agent) error { return nil }
 	for {
@@ -121,6 +122,11 @@ func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agen
 		}
 		cfg.Node.SharedSecret = &secret.SharedSecret
 		node, err = agent.Open(ctx, cfg.Node)
+		if errors.Is(err, transport.ErrWrongSecret) && cfg.Password != "" && cfg.Password != secret.Value {
+			// The head has found no token, and has taken the password. Another job may have created the token since.
+			cfg.Node.SharedSecret = &agent.SharedSecret{Value: cfg.Password}
+			node, err = agent.Open(ctx, cfg.Node)
+		}
 		return err
 	})
 	return node, err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
+	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/services/httpapi"
 )
 
@@ -46,7 +47,9 @@ func (h *httpFlags) apply(l *launch) error {
 	var api httpapi.Config
 	if l.cfg.Node.Join == nil {
 		api = h.api
-		api.ClusterToken, api.Disabled, api.FixedPort = l.secret.Value, l.secret.Disabled, true
+		api.ClusterToken, api.Disabled = l.secret.Value, l.secret.Disabled
+		// Slurm jobs share machines, and scripts for Ray choose only --port, because Ray starts although the dashboard's port is taken.
+		api.FixedPort = l.cmd.Flags().Changed("dashboard-port") || registry.SlurmJob() == ""
 		settings.Serve, settings.Host, settings.Port, settings.AllowedHosts = bool(h.dashboard), h.host, int(h.port), h.allowedHosts
 		h.applyDriverPort(l, &api)
 		if service := os.Getenv("FQ_RAY_IP"); service != "" { // KubeRay's clients call the head by the name of its service.

@@ -98,6 +98,9 @@ func (c *symmetricCommand) runMember(cmd *cobra.Command, program Program, head r
 		err = l.asMember(head, 0)
 	}
 	if err == nil {
+		err = raynode.CheckHeadsJob(cmd.Context(), head, c.usablePassword(), c.joinTimeout)
+	}
+	if err == nil {
 		err = l.run(cmd.Context())
 	}
 	if _, lost := errors.AsType[*raynode.LostError](err); lost {
