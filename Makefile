@@ -168,7 +168,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := clients/python-ray deploy tests/kubernetes examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
+PYTHON_OUTSIDE := clients/python-ray deploy tests/kubernetes tests/slurm examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -364,6 +364,7 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@go test -timeout 120m -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 	@tools/fuzz.sh $(FUZZ_TIME)
 	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test remote-test kubernetes-test
+	@$(MAKE) --no-print-directory slurm-test
 	@PYTEST_ADDOPTS='-n $(TEST_JOBS) --dist loadfile' tools/conda-test.sh suite
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
@@ -435,6 +436,16 @@ remote-test-typescript: python typescript ## Run the tests of the TypeScript cli
 ray-clients-test: python $(RAY_PYTHON) ## Drive a node's HTTP port with Ray's own clients from PyPI. No Ray cluster is started.
 	@echo "==> pytest: Ray's clients"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_RAY_PYTHON="$(RAY_PYTHON)" ../../.venv/bin/python -m pytest -q -m slow tests/ray_clients
+
+.bin/slurm.built: tools/unpack-debian.sh
+	@echo "==> unpack Slurm from Debian's packages (once)"
+	@tools/unpack-debian.sh .bin/slurm munge slurmctld slurmd slurm-client uuid-runtime
+	@touch $@
+
+.PHONY: slurm-test
+slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with two nodes, in namespaces of its own. It needs root and Debian.
+	@echo "==> pytest: Slurm"
+	@tests/slurm/cluster.sh .venv/bin/python -m pytest -q -c clients/python/pyproject.toml tests/slurm
 
 .bin/mobula-$(UPGRADE_FROM):
 	@echo "==> go build $@ (once)"

@@ -1,0 +1,113 @@
+"""A user of the cluster that cluster.sh starts, and that user's jobs."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+ROOT = Path(__file__).resolve().parents[2]
+WAIT_S = 120.0
+
+T = TypeVar("T")
+
+
+def eventually(condition: Callable[[], T], what: str) -> T:
+    """Returns the first true result of a condition."""
+    deadline = time.monotonic() + WAIT_S
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"waited {WAIT_S:g} s for {what}"
+        time.sleep(0.25)
+    return value
+
+
+def processes(variable: str) -> dict[int, str]:
+    """Returns the command lines, by process id, of the processes on all machines that were started with ``NAME=value``."""
+    found = {}
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):  # The process has exited.
+            if variable.encode() in (process / "environ").read_bytes().split(b"\0"):
+                found[int(process.name)] = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode()
+    return found
+
+
+class User:
+    """A user whose home directory all machines share."""
+
+    def __init__(self, home: Path, environment: Path) -> None:
+        self.home = home
+        self.env = {
+            "HOME": str(home),
+            "PATH": f"{environment}/bin:/usr/bin:/usr/sbin",
+            "TMPDIR": os.environ["TMPDIR"],
+            "MOBULA_BINARY": str(ROOT / "bin" / "mobula"),
+            "XDG_RUNTIME_DIR": "/run/user/1000",  # The login has set it, and no node has that directory.
+        }
+
+    def run(self, *command: str | Path, **variables: str) -> str:
+        """Runs a command on the login machine, and returns its output."""
+        done = subprocess.run(command, env=self.env | variables, cwd=self.home, capture_output=True, text=True, timeout=WAIT_S)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def sbatch(self, *arguments: str | Path, **variables: str) -> Job:
+        """Submits a job."""
+        return Job(self, self.run("sbatch", "--parsable", *arguments, **variables).strip())
+
+    def clean_up(self) -> None:
+        """Cancels all jobs, and fails if a process is left. It prints the jobs' output, which pytest shows after a failure."""
+        for output in sorted(self.home.glob("slurm-*.out")):
+            print(f"==> {output.name}\n{output.read_text()}")
+        mine = f"HOME={self.home}"
+        try:
+            self.run("scancel", "--user", str(os.getuid()))
+            eventually(lambda: not self.run("squeue", "--noheader"), "an empty queue")
+            eventually(lambda: not processes(mine), "the exit of all processes")
+        finally:
+            for pid, command in processes(mine).items():
+                print("left behind:", command)
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+
+
+class Job:
+    """A submitted job."""
+
+    def __init__(self, user: User, id: str) -> None:
+        self.user, self.id = user, id
+
+    def result(self) -> str | None:
+        """Returns the job's state and exit status, such as ``FAILED 3``, or None if it has not finished."""
+        fields = dict(re.findall(r"(\w+)=(\S*)", self.user.run("scontrol", "show", "job", self.id)))
+        if fields["JobState"] in ("PENDING", "CONFIGURING", "RUNNING", "COMPLETING"):
+            return None
+        return f"{fields['JobState']} {fields['ExitCode'].partition(':')[0]}"
+
+    def wait(self) -> str | None:
+        """Waits until the job has finished, and returns its result."""
+        return eventually(self.result, f"the end of job {self.id}")
+
+    def report(self) -> list[dict[str, Any]]:
+        """Waits until program.py has run its tasks, and returns what they saw, in the order of the nodes' names."""
+        path = self.user.home / f"report-{self.id}.json"
+        eventually(lambda: path.exists() or self.result(), f"the report of job {self.id}")
+        return json.loads(path.read_text())
+
+    def release(self) -> None:
+        """Lets ``program.py --hold`` continue."""
+        (self.user.home / f"release-{self.id}").touch()
+
+    def output(self) -> str:
+        """Returns what the job has printed."""
+        return (self.user.home / f"slurm-{self.id}.out").read_text()
+
+    def processes(self) -> dict[int, str]:
+        """Returns the job's processes on all machines."""
+        return processes(f"SLURM_JOB_ID={self.id}")
