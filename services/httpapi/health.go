@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"io"
 	"log/slog"
@@ -11,8 +12,10 @@ import (
 	"time"
 
 	"golang.org/x/net/netutil"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/httproute"
@@ -71,7 +74,24 @@ func healthRoutes(node dashboardconfig.Node) []httproute.Route {
 		{Pattern: "GET /api/healthz", Role: httproute.Anyone, Handler: nodeManager},
 		{Pattern: "GET /api/local_raylet_healthz", Role: httproute.Anyone, Handler: nodeManager},
 		{Pattern: "GET /api/gcs_healthz", Role: httproute.Anyone, Handler: controlPlane},
+		{Pattern: "GET /api/voter_healthz", Role: httproute.Anyone, Handler: newProbe(func(ctx context.Context) error { return checkVoter(ctx, node) })},
 	}
+}
+
+// checkVoter fails unless the node's server votes, and follows a leader that has a majority. A restarted server that the others cannot
+// reach yet passes the other checks, because its node uses another server meanwhile.
+func checkVoter(ctx context.Context, node dashboardconfig.Node) error {
+	list, err := serversv1.NewServersServiceClient(node.Conn).ListServers(ctx, new(serversv1.ListServersRequest))
+	if err != nil {
+		return err
+	}
+	self := hex.EncodeToString(node.Ref.GetNodeId())
+	for _, s := range list.GetServers() {
+		if r := s.GetRecord(); list.GetMajority() && r.GetName() == self && r.GetStatus() == mobulav1.ServerStatus_SERVER_STATUS_VOTING {
+			return nil
+		}
+	}
+	return status.Error(codes.Unavailable, "the node is not a voting server with a majority")
 }
 
 // healthServer serves the health routes on a port of their own, which every node can have.
