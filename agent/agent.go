@@ -113,6 +113,15 @@ type Config struct {
 	Join *Join
 	// SharedSecret makes a head also admit members that have this secret, and makes a member without a join token use it. It may be nil.
 	SharedSecret *SharedSecret `json:"-"`
+	// ServerSecret makes a server admit further servers that have this secret, and makes a new server without a join token use it. It may be
+	// empty.
+	ServerSecret string `json:"-"`
+	// Servers are the advertised addresses of the cluster's initial servers, including this node, in the same order on each of them. They
+	// need ServerSecret. If its directory is empty, the node joins the cluster that one of them has. The first of them creates a cluster
+	// only if all the others say that they have none.
+	Servers []string `json:",omitempty"`
+	// JoinTimeout is how long the node keeps trying to join while no server can admit it. With 0 it tries once.
+	JoinTimeout time.Duration `json:",omitzero"`
 	// CertificateLifetime is how long the certificates that a server issues are valid. They are renewed before they expire. 0 means one
 	// day.
 	CertificateLifetime time.Duration

@@ -81,7 +81,7 @@ type cluster struct {
 
 // Open creates a cluster or joins one. It is an agent.OpenCluster.
 func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
-	if err := checkSecret(host.Config.SharedSecret); err != nil {
+	if err := cmp.Or(checkSecret(host.Config.SharedSecret), checkServerSecret(&host.Config)); err != nil {
 		return nil, err
 	}
 	lease, err := parseLease(os.Getenv(leaseVariable))
@@ -115,7 +115,7 @@ func (c *cluster) openMember(ctx context.Context, control string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.join(ctx, with); err != nil {
+	if err := c.keepTrying(ctx, func() error { return c.join(ctx, c.given(), with) }); err != nil {
 		return err
 	}
 	c.known = addresses{}
@@ -197,6 +197,9 @@ func (c *cluster) accept() {
 	if c.acceptsSecret() {
 		protocols = append(protocols, transport.ProtocolSecret)
 	}
+	if c.server != nil && c.cfg.ServerSecret != "" {
+		protocols = append(protocols, transport.ProtocolServerSecret)
+	}
 	c.port = transport.Serve(c.listener, c.identity, protocols, c.handle, c.log)
 	if c.cfg.Distant {
 		return
@@ -220,6 +223,8 @@ func (c *cluster) handle(nc *transport.Conn) {
 	case c.awaitServed(c.ctx) != nil:
 	case nc.Protocol == transport.ProtocolSecret:
 		c.handleSecret(nc)
+	case nc.Protocol == transport.ProtocolServerSecret:
+		c.answerServer(nc, c.server.invite)
 	case nc.Protocol == service.ProtocolState:
 		c.answers.queue.Put(nc)
 	default:

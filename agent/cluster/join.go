@@ -21,6 +21,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/transport"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 // protocolVersion is the version of the protocol between nodes. Builds of mobula with the same protocol version can share a cluster.
@@ -35,9 +36,9 @@ func (c *cluster) given() (all []string) {
 }
 
 // join obtains a certificate from the first reachable server. It tries the given addresses first, then those saved before the restart.
-func (c *cluster) join(ctx context.Context, with credential) error {
+func (c *cluster) join(ctx context.Context, given []string, with credential) error {
 	var failures []error
-	all := append(c.given(), c.known.Servers...)
+	all := slices.Concat(given, c.known.Servers)
 	for i, address := range all {
 		if slices.Contains(all[:i], address) {
 			continue
@@ -47,11 +48,47 @@ func (c *cluster) join(ctx context.Context, with credential) error {
 			return nil
 		}
 		failures = append(failures, fmt.Errorf("join the cluster at %s: %w", address, err))
-		if refusal, ok := errors.AsType[*agent.APIError](err); ok && (refusal.Refused() || refusal.Code == codes.AlreadyExists) {
-			break // Every server would give the same answer.
+		if isRefusal(err) {
+			break
 		}
 	}
 	return errors.Join(failures...)
+}
+
+// isRefusal reports whether a server has refused to admit the node. Every server would give the same answer.
+func isRefusal(err error) bool {
+	if all, ok := err.(interface{ Unwrap() []error }); ok {
+		return slices.ContainsFunc(all.Unwrap(), isRefusal)
+	}
+	refusal, ok := errors.AsType[*agent.APIError](err)
+	return ok && (refusal.Refused() || refusal.Code == codes.AlreadyExists)
+}
+
+// isFinal reports whether another attempt to join would fail in the same way, until the user changes something.
+func isFinal(err error) bool {
+	final := []error{transport.ErrWrongSecret, transport.ErrSecretRequired, transport.ErrHeadIsOpen, transport.ErrFalseHead, transport.ErrTokensOnly, errOtherList}
+	return isRefusal(err) || slices.ContainsFunc(final, func(f error) bool { return errors.Is(err, f) })
+}
+
+// keepTrying repeats an attempt to join until it succeeds, its error is final, or the node's JoinTimeout has passed.
+func (c *cluster) keepTrying(ctx context.Context, attempt func() error) error {
+	deadline, retry := time.Now().Add(c.cfg.JoinTimeout), backoff.New(joinRetryFirst, joinRetryLimit)
+	var logged time.Time
+	for {
+		err := attempt()
+		switch {
+		case err == nil || c.cfg.JoinTimeout == 0 || isFinal(err):
+			return err
+		case time.Now().After(deadline):
+			return fmt.Errorf("the node could not join within %v: %w", c.cfg.JoinTimeout, err)
+		case time.Since(logged) >= joinLogInterval:
+			logged = time.Now()
+			c.log.Info("waiting for the servers", "reason", err, "timeout", c.cfg.JoinTimeout)
+		}
+		if !retry.Wait(ctx) {
+			return context.Cause(ctx)
+		}
+	}
 }
 
 func (c *cluster) joinAt(ctx context.Context, address string, with credential) error {
@@ -107,6 +144,9 @@ func (c *cluster) enlist(ctx context.Context, token authority.Token, control str
 
 // joinTimeout limits a join request, which may have to wait for an election.
 const joinTimeout = 10 * time.Second
+
+// The first and the longest delay between two attempts to join, and the minimum time between two log lines about them.
+const joinRetryFirst, joinRetryLimit, joinLogInterval = 50 * time.Millisecond, time.Second, 10 * time.Second
 
 // withPort adds the default port to an address that has none.
 func withPort(address string) string {

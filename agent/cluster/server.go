@@ -57,8 +57,10 @@ func (c *cluster) openServer(ctx context.Context, cfg replica.Config) (err error
 	if err := c.refuseCopy(ctx, cfg.Dir); err != nil {
 		return err
 	}
-	if err := c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.known.Listen))); err != nil {
-		return err
+	if c.listener == nil { // An initial server listens while it waits for the others.
+		if err := c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.known.Listen))); err != nil {
+			return err
+		}
 	}
 	c.firstServer, c.known.Listen, c.known.Advertised = c.address, c.listener.Addr().String(), c.address
 	cfg.Lease = c.lease + margin
@@ -87,15 +89,19 @@ func (c *cluster) prepareDirectory(ctx context.Context, control string) error {
 		return nil
 	case len(replica.Peers(control)) > 0:
 		return fmt.Errorf("the directory belongs to one of several servers, but lacks the file %q: copy it from another server", authorityName)
+	case len(c.cfg.Servers) > 0:
+		return c.formCluster(ctx, control)
 	case c.cfg.Join == nil:
 		c.known = addresses{} // This is a new cluster.
 		return nil
+	case c.cfg.Join.Token == "" && c.cfg.ServerSecret != "":
+		return c.keepTrying(ctx, func() error { return c.acceptInvitation(ctx, c.askServers(ctx, c.given()), control) })
 	}
 	token, err := authority.ParseToken(c.cfg.Join.Token)
 	if err != nil {
 		return err
 	}
-	if err := c.join(ctx, credential{token: token}); err != nil {
+	if err := c.keepTrying(ctx, func() error { return c.join(ctx, c.given(), credential{token: token}) }); err != nil {
 		return err
 	}
 	return c.enlist(ctx, token, control)
@@ -119,16 +125,21 @@ func (s *server) identify() (err error) {
 			return errors.New("the directory belongs to a server of another cluster: join in an empty directory")
 		}
 	}
+	c.identity, err = c.serverIdentity(s.authority)
+	return err
+}
+
+// serverIdentity creates a key, and a server certificate for it.
+func (c *cluster) serverIdentity(a *authority.Authority) (*transport.Identity, error) {
 	key, request, err := newRequest()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	certificate, err := c.issue(s.authority, request, c.id, true)
+	certificate, err := c.issue(a, request, c.id, true)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c.identity, err = transport.NewIdentity(c.id, key, certificate, s.authority.Certificate())
-	return err
+	return transport.NewIdentity(c.id, key, certificate, a.Certificate())
 }
 
 // rejoinAdvice is appended to the errors of a server whose directory can no longer be used.

@@ -208,7 +208,7 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 			err = dropTLS(nc)
 		}
 		return c, err
-	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret:
+	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret && c.Protocol != ProtocolServerSecret:
 		return nil, errors.New("the peer has no certificate from the cluster")
 	}
 	return c, nil

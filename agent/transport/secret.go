@@ -31,6 +31,10 @@ import (
 // guesses, just by connecting to a head.
 const ProtocolSecret = "mobula-secret/1"
 
+// ProtocolServerSecret has the steps 1 to 3 of ProtocolSecret, with the secret that only servers have. Package cluster defines what follows.
+// See docs/adr/0027-initial-servers.md.
+const ProtocolServerSecret = "mobula-server-secret/1"
+
 // The bytes that the head sends in steps 1 and 3.
 const (
 	greetingSecret, greetingOpen    = 'S', 'O'
@@ -133,7 +137,16 @@ func verifyClient(tc *tls.Conn, secret string) error {
 // DialWithSecret connects to a head that has the same secret. An empty secret accepts only a head that has none either. If the error is a
 // *DialError, the head could not be reached.
 func DialWithSecret(ctx context.Context, address, secret string) (net.Conn, error) {
-	return dialHead(ctx, address, func(tc *tls.Conn, greeting byte) error {
+	return dialWithSecret(ctx, address, ProtocolSecret, secret)
+}
+
+// DialWithServerSecret is DialWithSecret for ProtocolServerSecret.
+func DialWithServerSecret(ctx context.Context, address, secret string) (net.Conn, error) {
+	return dialWithSecret(ctx, address, ProtocolServerSecret, secret)
+}
+
+func dialWithSecret(ctx context.Context, address, protocol, secret string) (net.Conn, error) {
+	return dialHead(ctx, address, protocol, func(tc *tls.Conn, greeting byte) error {
 		switch {
 		case greeting == greetingOpen && secret == "":
 			return nil
@@ -149,7 +162,7 @@ func DialWithSecret(ctx context.Context, address, secret string) (net.Conn, erro
 // PingHead returns nil if a head that accepts a shared secret is serving at an address. It needs no secret, and does not authenticate the
 // head.
 func PingHead(ctx context.Context, address string) error {
-	nc, err := dialHead(ctx, address, func(*tls.Conn, byte) error { return nil })
+	nc, err := dialHead(ctx, address, ProtocolSecret, func(*tls.Conn, byte) error { return nil })
 	if err == nil {
 		_ = nc.Close() // The greeting was the answer.
 	}
@@ -157,9 +170,9 @@ func PingHead(ctx context.Context, address string) error {
 }
 
 // dialHead connects to a head, reads its greeting, and calls authenticate for the remaining steps.
-func dialHead(ctx context.Context, address string, authenticate func(tc *tls.Conn, greeting byte) error) (net.Conn, error) {
+func dialHead(ctx context.Context, address, protocol string, authenticate func(tc *tls.Conn, greeting byte) error) (net.Conn, error) {
 	nc, err := connect(ctx, address, bootstrapTimeout, &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{ProtocolSecret}, ServerName: authority.Control,
+		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, ServerName: authority.Control,
 		InsecureSkipVerify: true, //nolint:gosec // The head's proof authenticates this connection.
 	})
 	if op, ok := errors.AsType[*net.OpError](err); ok && strings.Contains(op.Err.Error(), "no application protocol") {

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -53,6 +54,7 @@ func (o *dashboardOptions) addressFlags(cmd *cobra.Command) {
 func (o *dashboardOptions) nodeFlags(cmd *cobra.Command) {
 	o.addressFlags(cmd)
 	httpport.TLSFlags(cmd, &o.api)
+	cmd.Flags().StringVar(&o.HealthAddress, "health-address", "", "`host:port` on which to answer health probes, without authentication (default: only on the dashboard's port)")
 	cmd.Flags().StringVar(&o.HistoryDir, "history-dir", "", "`directory` in which each job of the cluster leaves a record, for the dashboard and for reports (default: no records)")
 }
 
@@ -72,6 +74,15 @@ func (o *dashboardOptions) check() error {
 func (o *dashboardOptions) apply(cmd *cobra.Command, cfg *agent.Config) error {
 	if o.off && given(cmd, listenFlags...) {
 		return errors.New("--no-dashboard cannot be combined with the other --dashboard flags")
+	}
+	if given(cmd, "health-address") {
+		colon := strings.LastIndex(o.HealthAddress, ":")
+		if _, err := strconv.ParseUint(o.HealthAddress[colon+1:], 10, 16); err != nil || colon < 0 {
+			return fmt.Errorf("--health-address %q: want host:port, such as 0.0.0.0:%d", o.HealthAddress, httpapi.DefaultHealthPort)
+		}
+	}
+	if cfg.SharedSecret != nil {
+		o.api.ClusterToken = cfg.SharedSecret.Value
 	}
 	cfg.Dashboard, cfg.OpenDashboard = o.Settings, httpport.Opener(&o.api)
 	cfg.Dashboard.Serve = !o.off && (cfg.Join == nil || given(cmd, listenFlags...))

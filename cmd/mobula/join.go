@@ -20,6 +20,9 @@ With --control, the node becomes an additional server of the control plane. A cl
 servers survives the loss of one, and a cluster with five survives the loss of two. Put a server's
 directory on a disk. The same command restarts the server, whichever other servers are running.
 
+If the servers have --secret-file, a member can use that flag instead of a token. With --control,
+--server-secret-file replaces the token.
+
 The dashboard of "mobula up" shows the whole cluster. This node serves one too only if it is given a
 --dashboard flag.
 

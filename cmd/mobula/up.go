@@ -36,7 +36,7 @@ The node serves a dashboard on this machine, which "mobula dashboard" opens. Wit
 each job leaves a record that outlasts the cluster.
 
 With --listen, other machines can join. The node prints the join command, which contains a secret
-token.
+token. With --servers, several servers run this command at the same time, and form one cluster.
 
   mobula up
   mobula up --detach --dir ~/.local/share/mobula --cpus 8 --memory 16GiB --resource disk=2
@@ -49,6 +49,7 @@ type upOptions struct {
 	advertise string
 	join      *agent.Join // set by join
 	cluster   clusterOptions
+	secrets   secretOptions
 	dashboard dashboardOptions
 	cpus      float64
 	gpus      int
@@ -77,6 +78,7 @@ func newUpFlags(o *upOptions) *cobra.Command {
 	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: no node can join)")
 	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0, "minimum number of Raft groups in the control plane; can be increased later (default: the current number; 1 for a new cluster)")
 	cmd.Flags().BoolVar(&o.dashboard.off, "no-dashboard", false, "do not serve the dashboard")
+	o.secrets.serversFlag(cmd)
 	o.flags(cmd)
 	return cmd
 }
@@ -114,6 +116,7 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 // flags adds the flags that up and join have in common.
 func (o *upOptions) flags(cmd *cobra.Command) {
 	o.cluster.flags(cmd)
+	o.secrets.flags(cmd)
 	o.dashboard.nodeFlags(cmd)
 	termination.AddDrainFlag(cmd)
 	f := cmd.Flags()
@@ -176,6 +179,9 @@ func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 		return cfg, err
 	}
 	if err := o.cluster.apply(cmd, &cfg); err != nil {
+		return cfg, err
+	}
+	if err := o.secrets.apply(cmd, &cfg); err != nil {
 		return cfg, err
 	}
 	if err := o.dashboard.apply(cmd, &cfg); err != nil {
@@ -280,8 +286,12 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 		lines := []string{"Dashboard:              " + access.URL, "Log in to it:           mobula dashboard" + address}
 		text += "\n" + strings.Join(append(lines, access.Notes...), "\n") + "\n"
 	}
-	if join := node.JoinCommand(); join != "" {
-		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + join + "\n"
+	switch join := node.JoinInfo(); {
+	case join == nil:
+	case cfg.SharedSecret != nil: // A token that is not needed stays out of the logs of a container.
+		text += "\nTo add a machine, copy the file with the secret to it, and run this command there.\n\nmobula join " + join.Address + " --secret-file FILE\n"
+	default:
+		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + node.JoinCommand() + "\n"
 	}
 	return text
 }
