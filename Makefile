@@ -168,7 +168,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := clients/python-ray deploy tests/kubernetes tests/slurm examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
+PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/slurm examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -348,7 +348,7 @@ source-checks:
 check: ## Run the linters, type checkers, generated-code checks, API comparison, race detector, and the tests of the docs and libraries.
 	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies .venv-docs/dependencies source-checks
 	@$(MAKE) --no-print-directory GO_BUILD='go build' .venv-libraries/built typescript-lint
-	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs dashboard-lint
+	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs dashboard-lint chart-check
 	@$(MAKE) --no-print-directory GO_BUILD='go build' package-test dashboard-test tools-test race-test libraries-test
 	@echo "==> all checks passed"
 
@@ -458,6 +458,20 @@ upgrade-test: python .bin/mobula-$(UPGRADE_FROM) ## Run random programs on nodes
 	@echo "==> pytest: upgrade from $(UPGRADE_FROM)"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(UPGRADE_FROM)" \
 	  ../../.venv/bin/python -m pytest -q -m slow tests/test_random_programs.py
+
+# Without micromamba, chart-check uses the helm on PATH.
+.bin/helm.built:
+	@if command -v micromamba >/dev/null; then \
+	  echo "==> install Helm from conda-forge (once)"; rm -rf .bin/helm; \
+	  micromamba create --quiet --yes --prefix "$(CURDIR)/.bin/helm" --channel conda-forge kubernetes-helm && touch $@; fi
+chart-check: export PATH := $(CURDIR)/.bin/helm/bin:$(PATH)
+
+.PHONY: chart-check
+chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart. It needs micromamba, or helm on PATH.
+	@echo "==> helm lint, pytest: the chart"
+	@command -v helm >/dev/null || { echo "Helm is missing: put helm or micromamba on PATH"; exit 1; }
+	@helm lint --strict --quiet deploy/helm/mobula
+	@.venv/bin/python -m pytest -q -p no:asyncio -p no:cacheprovider tests/chart
 
 .PHONY: image
 image: build .venv/built ## Build the image of deploy/Dockerfile without Docker, as bin/mobula-image.tar. It needs Debian 12.

@@ -124,6 +124,7 @@ nav:
       - tracing.md
   - Deploy:
       - Overview: deploy/index.md
+      - deploy/helm.md
       - deploy/slurm.md
   - Libraries:
       - libraries/data.md
