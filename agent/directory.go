@@ -82,10 +82,28 @@ func openDirectory(path string, durable bool) (*directory, error) {
 	return d, nil
 }
 
+// CheckDir returns the reason for which a node would refuse a directory, if any. The directory need not exist.
+func CheckDir(path string) error {
+	if err := checkLength(path); err != nil {
+		return err
+	}
+	if err := checkOwner(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func checkLength(path string) error {
+	if n := len(filepath.Join(path, nodeSocketName)); n > socketPathMax {
+		return fmt.Errorf("its socket paths would be %d bytes long, but the limit is %d: choose a shorter directory", n, socketPathMax)
+	}
+	return nil
+}
+
 // holdDirectory creates the directory if necessary, and locks it.
 func holdDirectory(path string) (*directory, error) {
-	if n := len(filepath.Join(path, nodeSocketName)); n > socketPathMax {
-		return nil, fmt.Errorf("its socket paths would be %d bytes long, but the limit is %d: choose a shorter directory", n, socketPathMax)
+	if err := checkLength(path); err != nil {
+		return nil, err
 	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err

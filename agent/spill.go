@@ -7,6 +7,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/spill"
 )
 
+// SpillCandidates returns the directories of which a node without a SpillDir uses the first that is on a disk.
+func SpillCandidates(dir, dataDir string) []string {
+	return []string{cmp.Or(dataDir, dir), os.TempDir(), "/var/tmp"}
+}
+
 // spilling returns the spill directory and the limit on spilled bytes. An empty directory means that spilling is off.
 func (a *Agent) spilling() (dir string, most uint64) {
 	if a.cfg.SpillBytes != nil {
@@ -17,7 +22,7 @@ func (a *Agent) spilling() (dir string, most uint64) {
 	if a.cfg.SpillDir != "" {
 		return a.cfg.SpillDir, most
 	}
-	for _, dir := range []string{cmp.Or(a.cfg.DataDir, a.cfg.Dir), os.TempDir(), "/var/tmp"} {
+	for _, dir := range SpillCandidates(a.cfg.Dir, a.cfg.DataDir) {
 		if spill.OnDisk(dir) {
 			return dir, most
 		}

@@ -42,6 +42,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
+// DefaultPort is the port that a node prefers if its address names none.
+const DefaultPort = transport.DefaultPort
+
 // Every node of a cluster has these labels. The role is "head" for a server and "member" otherwise. The address is the host that other
 // nodes dial.
 const roleLabel, addressLabel = "mobula.dev/role", "mobula.dev/address"

@@ -136,7 +136,7 @@ func newRoot() *cobra.Command {
 		}
 		root.AddCommand(commands...)
 	}
-	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress())
+	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress(), newDoctor())
 	add("state", newStatus(), newSummary(), newList(), newTask(), newLogs(), newExplain(), newMemory(), newStack())
 	add("state", newUsage(), newTaskStream(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())

@@ -192,9 +192,9 @@ func (t *table) cell(v any) cell {
 // colourOf returns green for active states, yellow for waiting ones, red for failures, and dim for the rest.
 func colourOf(s state) string {
 	switch s {
-	case "alive", "running", "ready", "busy", "voting":
+	case "alive", "running", "ready", "busy", "voting", "ok":
 		return green
-	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building", "joining", "leaving":
+	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building", "joining", "leaving", "warning":
 		return yellow
 	case "failed", "dead", "error", "silent", "infeasible":
 		return red

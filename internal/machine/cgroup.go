@@ -3,14 +3,15 @@ package machine
 import (
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 )
 
-// groupDirectories returns the directories of the control groups that this process is in and that have to do with memory or CPUs, and of those around
+// groupDirectories returns the directories of the control groups that this process is in and that have one of the controllers, and of those around
 // them, from the inside out. root is the root of the file system. Inside a container the path of a group may be one of the host's: then a
 // directory does not exist, and the last one, the mount itself, is the container's own group.
-func groupDirectories(root fs.FS) []string {
+func groupDirectories(root fs.FS, controllers ...string) []string {
 	const mount = "sys/fs/cgroup"
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
@@ -25,7 +26,7 @@ func groupDirectories(root fs.FS) []string {
 		}
 		base := mount
 		for controller := range strings.SplitSeq(parts[1], ",") {
-			if controller == "memory" || controller == "cpu" {
+			if slices.Contains(controllers, controller) {
 				base = path.Join(mount, controller)
 			}
 		}
@@ -40,6 +41,16 @@ func groupDirectories(root fs.FS) []string {
 		}
 	}
 	return dirs
+}
+
+// ThreadLimit returns the lowest limit that the control groups of this process set on processes and threads, or false if they set none.
+func (m *Machine) ThreadLimit() (limit uint64, found bool) {
+	for _, group := range groupDirectories(m.root, "pids") {
+		if n, ok := readNumber(m.root, path.Join(group, "pids.max")); ok && (!found || n < limit) {
+			limit, found = n, true
+		}
+	}
+	return limit, found
 }
 
 // readNumber reads a file that holds one number; "max" is none.

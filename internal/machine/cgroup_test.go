@@ -14,7 +14,7 @@ func TestGroupsAreFoundFromTheInsideOut(t *testing.T) {
 		"n":                file("12\n"), "max": file("max\n"), "many": file("a 1\nab 2\nb x\n"),
 	}
 	want := []string{"sys/fs/cgroup/cpu/x", "sys/fs/cgroup/cpu", "sys/fs/cgroup/a/b", "sys/fs/cgroup/a", "sys/fs/cgroup"}
-	if got := groupDirectories(root); !slices.Equal(got, want) {
+	if got := groupDirectories(root, "memory", "cpu"); !slices.Equal(got, want) {
 		t.Errorf("got %q", got)
 	}
 	if got := groupDirectories(fstest.MapFS{}); len(got) > 0 {
@@ -32,6 +32,20 @@ func TestGroupsAreFoundFromTheInsideOut(t *testing.T) {
 	for _, name := range []string{"b", "c"} {
 		if _, ok := readField(root, "many", name); ok {
 			t.Errorf("field %s is a number", name)
+		}
+	}
+}
+
+func TestThreadLimitIsTheLowestOfAllGroups(t *testing.T) {
+	t.Parallel()
+	for line, mount := range map[string]string{"0::/a/b/c\n": "sys/fs/cgroup", "8:pids:/a/b/c\n4:memory:/\n": "sys/fs/cgroup/pids"} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(line)}, mount + "/a/b/c/pids.max": {Data: []byte("max\n")}}
+		if limit, found := New(root, 1).ThreadLimit(); found {
+			t.Errorf("%q without a limit: %d", line, limit)
+		}
+		root[mount+"/a/b/pids.max"], root[mount+"/a/pids.max"] = &fstest.MapFile{Data: []byte("500\n")}, &fstest.MapFile{Data: []byte("100\n")}
+		if limit, found := New(root, 1).ThreadLimit(); limit != 100 || !found {
+			t.Errorf("%q: %d, %v; want 100", line, limit, found)
 		}
 	}
 }

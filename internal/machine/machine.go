@@ -24,5 +24,5 @@ func This() *Machine { return New(os.DirFS("/"), runtime.NumCPU()) }
 
 // New returns the machine whose /proc and /sys are below root, for a process that may run on affinity CPUs.
 func New(root fs.FS, affinity int) *Machine {
-	return &Machine{root: root, affinity: affinity, groups: groupDirectories(root)}
+	return &Machine{root: root, affinity: affinity, groups: groupDirectories(root, "memory", "cpu")}
 }
