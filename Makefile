@@ -295,9 +295,9 @@ unit: ## Run the short tests, without the race detector.
 
 # The Go tests of everything but the runtime and the clients: the generator, the command line, the libraries, the examples, the benchmark, the
 # docs and the import rules. `make check` runs them.
-NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|docs|importrules|manyjobs|newuser|serving))(/|$$)
+NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|deploy|docs|importrules|manyjobs|newuser|serving))(/|$$)
 # Tests that spend their time in the compiler or in other processes. Only `make slow` runs them under the race detector.
-NO_RACE := /mobula/(codegen|tests/(bench|docs|importrules|languages|newuser|servers))(/|$$)
+NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newuser|servers))(/|$$)
 HIDE_EMPTY = | { grep -v --line-buffered 'no test files' || true; }
 
 # Programs that the tests build link twice as fast without debug information.
@@ -364,7 +364,7 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@go test -timeout 120m -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 	@tools/fuzz.sh $(FUZZ_TIME)
 	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test remote-test kubernetes-test
-	@$(MAKE) --no-print-directory slurm-test
+	@$(MAKE) --no-print-directory slurm-test deploy-test
 	@PYTEST_ADDOPTS='-n $(TEST_JOBS) --dist loadfile' tools/conda-test.sh suite
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
@@ -446,6 +446,16 @@ ray-clients-test: python $(RAY_PYTHON) ## Drive a node's HTTP port with Ray's ow
 slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with two nodes, in namespaces of its own. It needs root and Debian.
 	@echo "==> pytest: Slurm"
 	@tests/slurm/cluster.sh .venv/bin/python -m pytest -q -c clients/python/pyproject.toml tests/slurm
+
+.bin/deploy.built: tools/unpack-debian.sh
+	@echo "==> unpack Prometheus and systemd from Debian's packages (once)"
+	@tools/unpack-debian.sh .bin/deploy prometheus systemd
+	@touch $@
+
+.PHONY: deploy-test
+deploy-test: .bin/deploy.built ## Check the systemd units with systemd-analyze, and the alerts with promtool and a real Prometheus. It needs Debian.
+	@echo "==> go test: systemd and Prometheus"
+	@go test -count=1 ./tests/deploy -tools "$(CURDIR)/.bin/deploy"
 
 .bin/mobula-$(UPGRADE_FROM):
 	@echo "==> go build $@ (once)"

@@ -124,8 +124,9 @@ nav:
       - tracing.md
   - Deploy:
       - Overview: deploy/index.md
-      - deploy/helm.md
+      - deploy/machines.md
       - deploy/slurm.md
+      - deploy/helm.md
   - Libraries:
       - libraries/data.md
       - libraries/train.md
