@@ -348,8 +348,8 @@ source-checks:
 check: ## Run the linters, type checkers, generated-code checks, API comparison, race detector, and the tests of the docs and libraries.
 	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies .venv-docs/dependencies source-checks
 	@$(MAKE) --no-print-directory GO_BUILD='go build' .venv-libraries/built typescript-lint
-	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs dashboard-lint chart-check
-	@$(MAKE) --no-print-directory GO_BUILD='go build' package-test dashboard-test tools-test race-test libraries-test
+	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs dashboard-lint
+	@$(MAKE) --no-print-directory GO_BUILD='go build' chart-check package-test dashboard-test tools-test race-test libraries-test
 	@echo "==> all checks passed"
 
 .PHONY: slow
