@@ -168,7 +168,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/slurm examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
+PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/slurm examples tests/bench tests/languages tools/api tools/docs tools/release services/dashboard/web/test/programs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -176,6 +176,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@cd clients/python && ../../.venv/bin/ruff check . && ../../.venv/bin/ruff format --check . && ../../.venv/bin/mypy
 	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
 	@cd tools/api && ../../.venv/bin/mypy --strict check.py
+	@cd tools/release && ../../.venv/bin/mypy --strict .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
 
@@ -189,6 +190,7 @@ python-test: python ## Run the tests of the Python client.
 package-test: python typescript ## Build the Python and npm packages, check typed programs and the docs against them, and run Mobula with pip, Jupyter and Dask.
 	@echo "==> pytest: packages, typed programs, docs and other tools"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" ../../.venv/bin/python $(PYTEST) -m check --ignore tests/libraries
+	@cd tools/release && ../../.venv/bin/python -m pytest -q -p no:asyncio test_build.py
 	@echo "==> node --test: packages, the generator and docs"
 	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
 	@MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" npm --prefix clients/typescript run --silent test-package
@@ -254,6 +256,21 @@ typescript-test: python typescript ## Run the tests of the TypeScript client, ag
 typescript-package: build typescript ## Make the npm packages, with the mobula program for this platform: clients/typescript/build/*.tgz.
 	@mkdir -p clients/typescript/build
 	@node clients/typescript/pack.js clients/typescript/build
+
+.venv-release/dependencies: tools/release/requirements.txt
+	@echo "==> .venv-release: install the build tools (once)"
+	@$(PYTHON) -m venv --clear .venv-release
+	@.venv-release/bin/python $(PIP_INSTALL) --no-compile -r $<
+	@touch $@
+
+.PHONY: release
+release: .venv-release/dependencies clients/typescript/node_modules/.built ## Build the archives, wheels and npm packages of all platforms into dist/. It publishes nothing.
+	@$(FAST_GO) .venv-release/bin/python tools/release/build.py
+
+.PHONY: release-test
+release-test: release .venv/dependencies ## Build a release, inspect its packages, and install those for this machine outside the checkout, without Go.
+	@echo "==> pytest: the packages in dist/"
+	@cd tools/release && ../../.venv/bin/python -m pytest -q -rs -p no:asyncio
 
 WEB := services/dashboard/web
 WEB_TEST = MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" $(NODE_OFFLINE) npm --prefix $(WEB) run --silent
@@ -382,6 +399,7 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@MOBULA_BINARY="$(CURDIR)/bin/mobula" npm --prefix clients/typescript run --silent test-slow
 	@echo "==> the dashboard after a million tasks"
 	@$(WEB_TEST) test-slow
+	@$(MAKE) --no-print-directory release-test
 	@echo "==> build for linux/arm64"
 	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 go build ./...
 
@@ -562,5 +580,5 @@ bench-libraries: python .venv-libraries/built ## Run the benchmark of the librar
 
 .PHONY: clean
 clean: ## Remove everything that was built, the tools too.
-	rm -rf bin .bin .site .venv .venv-* clients/python/src/mobula/_bin clients/python/src/mobula/_fast.abi3.so tools/python/node_modules
+	rm -rf bin dist .bin .site .venv .venv-* clients/python/src/mobula/_bin clients/python/src/mobula/_fast.abi3.so tools/python/node_modules
 	rm -rf clients/typescript/build clients/typescript/dist clients/typescript/node_modules $(WEB)/build $(WEB)/node_modules

@@ -85,6 +85,7 @@ nav:
   - Get started:
       - Overview: index.md
       - start/install.md
+      - start/install-release.md
       - start/first-program.md
       - start/ray-program.md
       - start/first-cluster.md

@@ -1,7 +1,7 @@
 """Builds the mobula binary, and the client's inner loops in C, into the package.
 
-A wheel carries the binary of one platform and runs on every Python that the package supports, so its tag is
-``cp311-abi3-<platform>``: the extension keeps to the limited API of Python 3.11. Without a C compiler or Python's headers, when
+A wheel carries the binary of one platform. The extension keeps to the limited API, so it runs on the Python that builds it and on all
+later ones, and the tag is, for example, ``cp311-abi3-<platform>``. Without a C compiler or Python's headers, when
 building for another platform, and with MOBULA_PURE_PYTHON=1, there is no extension; the build says so, the package uses the same
 loops in Python, and the tag is ``py3-none-<platform>``.
 
@@ -12,6 +12,7 @@ Where the Go sources are: two directories up in a checkout, ``_go`` in a source 
 that the binary is built from. Both need ``go`` on PATH. Instead, MOBULA_BUILD_BINARY names a finished binary.
 
 To build for another platform, set GOOS and GOARCH: the tag follows. MOBULA_BUILD_PLATFORM overrides the tag.
+MOBULA_BUILD_CC is the command of a C compiler for the wheel's platform. If it is set, the build fails instead of leaving the extension out.
 """
 
 from __future__ import annotations
@@ -63,9 +64,13 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
             build_data["force_include"][str(self._go_root() / "LICENSE")] = "mobula/LICENSE"
         build_data["pure_python"] = False
         why = self._build_extension()
+        if why and os.environ.get("MOBULA_BUILD_CC"):
+            raise RuntimeError(f"MOBULA_BUILD_CC is set, but the extension cannot be built: {why}")
         if why:
             self.app.display_warning(f"mobula is built without its extension in C, which makes calls quicker: {why}")
-        build_data["tag"] = f"{'py3-none' if why else 'cp311-abi3'}-{self._platform()}"
+        # The headers of Python 3.12 do not count references to None, so an extension that is built with them crashes Python 3.11.
+        python = "py3-none" if why else f"cp3{sys.version_info.minor}-abi3"
+        build_data["tag"] = f"{python}-{self._platform()}"
 
     def _build_extension(self) -> str:
         """Builds the inner loops in C. Returns why that cannot be, or nothing."""
@@ -73,7 +78,8 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         extension = package / "_fast.abi3.so"
         extension.unlink(missing_ok=True)
         machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
-        if (os.environ.get("GOOS") or sys.platform, os.environ.get("GOARCH") or machine) != (sys.platform, machine):
+        cross_compiler = os.environ.get("MOBULA_BUILD_CC")
+        if not cross_compiler and (os.environ.get("GOOS") or sys.platform, os.environ.get("GOARCH") or machine) != (sys.platform, machine):
             return "it cannot be built for another platform"
         if os.environ.get("MOBULA_PURE_PYTHON", "0") not in ("", "0"):
             return "MOBULA_PURE_PYTHON is set"
@@ -81,7 +87,7 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
             return "this kind of Python has no limited API"
         if not Path(sysconfig.get_path("include"), "Python.h").is_file():
             return "Python's headers are not here"
-        compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
+        compiler = shlex.split(cross_compiler or os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
         if shutil.which(compiler[0]) is None:
             return f"the C compiler {compiler[0]} is not on PATH"
         shared = ["-bundle", "-undefined", "dynamic_lookup"] if sys.platform == "darwin" else ["-shared"]

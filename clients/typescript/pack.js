@@ -1,5 +1,7 @@
-// Makes the npm packages of a release: `node pack.js DIRECTORY`. One is this package, and one has the mobula program for this platform, which npm installs
-// beside it where the platform fits. Both are built before: `make build typescript`.
+// Builds the npm packages: the client, and one package with the mobula program for each platform.
+//
+//   node pack.js DIRECTORY                      packs bin/mobula for this platform, after `make build typescript`
+//   node pack.js DIRECTORY linux-x64=FILE ...   packs those programs, for tools/release
 import { execFileSync } from "node:child_process";
 import { copyFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -7,9 +9,12 @@ import { fileURLToPath } from "node:url";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 const root = join(here, "..", "..");
-const target = process.argv[2];
-if (!target) throw new Error("where to? node pack.js DIRECTORY");
-const out = resolve(target);
+const [target, ...given] = process.argv.slice(2);
+const out = resolve(target ?? usage());
+
+function usage() {
+  throw new Error("usage: node pack.js DIRECTORY [OS-CPU=PROGRAM ...]");
+}
 
 const {
   private: _private,
@@ -18,17 +23,10 @@ const {
   ...own
 } = JSON.parse(readFileSync(join(here, "package.json"), "utf8"));
 const { version, license } = own;
-const platform = `${process.platform}-${process.arch}`;
-const program = {
-  name: `${own.name}-${platform}`,
-  version,
-  description: `The mobula program for ${platform}.`,
-  license,
-  os: [process.platform],
-  cpu: [process.arch],
-  files: ["mobula"],
-  preferUnplugged: true,
-};
+const programs =
+  given.length > 0
+    ? given.map((text) => /^(\w+)-(\w+)=(.+)$/.exec(text)?.slice(1) ?? usage())
+    : [[process.platform, process.arch, join(root, "bin", "mobula")]];
 
 /** Packs a folder of its own, with what is in `description` as its package.json. */
 function pack(description, fill) {
@@ -43,8 +41,16 @@ function pack(description, fill) {
   console.log(join(out, `${description.name}-${version}.tgz`));
 }
 
-pack(program, (folder) => copyFileSync(join(root, "bin", "mobula"), join(folder, "mobula")));
-pack({ ...own, optionalDependencies: { [program.name]: version } }, (folder) => {
+for (const [os, cpu, program] of programs) {
+  const description = `The mobula program for ${os}-${cpu}.`;
+  pack({ name: `${own.name}-${os}-${cpu}`, version, description, license, os: [os], cpu: [cpu], preferUnplugged: true }, (folder) => {
+    copyFileSync(program, join(folder, "mobula"));
+    if (given.length > 0) copyFileSync(join(root, "LICENSE-THIRD-PARTY"), join(folder, "LICENSE-THIRD-PARTY"));
+  });
+}
+// The client of a release names no platform package. npm would look for the packages of the other platforms in the registry, where Mobula does not own their names.
+const optionalDependencies = given.length > 0 ? undefined : { [`${own.name}-${process.platform}-${process.arch}`]: version };
+pack({ ...own, optionalDependencies }, (folder) => {
   copyFileSync(join(here, "README.md"), join(folder, "README.md"));
   cpSync(join(here, "dist"), join(folder, "dist"), { recursive: true });
 });

@@ -96,12 +96,12 @@ def can_compile() -> bool:
 
 
 @pytest.mark.check
-def test_wheel_carries_the_binary_and_the_extension_and_runs_on_every_python(project: Path, tmp_path: Path) -> None:
+def test_wheel_carries_the_binary_and_the_extension_and_runs_on_later_pythons(project: Path, tmp_path: Path) -> None:
     binary = tmp_path / "mobula"
     binary.write_bytes(b"\x7fELF of a test")
     (tmp_path / "out").mkdir()
     wheel = build(project, "wheel", tmp_path / "out", MOBULA_BUILD_BINARY=str(binary), MOBULA_BUILD_PLATFORM="manylinux_2_17_x86_64")
-    tag = "cp311-abi3" if can_compile() else "py3-none"
+    tag = f"cp3{sys.version_info.minor}-abi3" if can_compile() else "py3-none"
     assert wheel.name == f"mobula-{_version.__version__}-{tag}-manylinux_2_17_x86_64.whl"
     with zipfile.ZipFile(wheel) as files:
         names = set(files.namelist())
@@ -127,6 +127,17 @@ def test_wheel_that_is_built_without_a_compiler_is_pure_python_and_says_so(proje
     assert wheel.name == f"mobula-{_version.__version__}-py3-none-linux_x86_64.whl"
     with zipfile.ZipFile(wheel) as files:
         assert "mobula/_fast.abi3.so" not in files.namelist()
+
+
+@pytest.mark.check
+def test_build_fails_if_the_compiler_for_the_wheels_platform_fails(project: Path, tmp_path: Path) -> None:
+    done = subprocess.run(
+        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path / "out")],
+        cwd=project, capture_output=True, text=True, timeout=100,
+        env={**os.environ, "MOBULA_BUILD_CC": "false", "MOBULA_BUILD_BINARY": "/bin/true", "MOBULA_BUILD_PLATFORM": "linux_aarch64"},
+    )  # fmt: skip
+    assert done.returncode != 0
+    assert "the extension cannot be built" in done.stderr
 
 
 def test_build_without_go_says_what_to_do(project: Path, tmp_path: Path) -> None:
