@@ -1,6 +1,7 @@
 package httproute
 
 import (
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type Access struct {
 	Certificate []byte `json:"certificate,omitempty"`
 	// DriverPort is the further port for remote drivers, or 0 if there is none.
 	DriverPort int `json:"driver_port,omitempty"`
+	// Authorities are trusted instead of the system's, if there is no Certificate. They come from the client's environment, and may be nil.
+	Authorities *x509.CertPool `json:"-"`
 }
 
 // ReadAccess returns the access to the node in a directory. It fails with ErrNotServed if there is none.
@@ -41,4 +44,17 @@ func ReadAccess(nodeDir string) (Access, error) {
 		return a, fmt.Errorf("read the address of the HTTP API: %w", err)
 	}
 	return a, nil
+}
+
+// ReadAuthorities returns the certificates in a PEM file.
+func ReadAuthorities(file string) (*x509.CertPool, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s has no certificate in PEM", file)
+	}
+	return pool, nil
 }

@@ -19,7 +19,7 @@ const errorBytesMax = 16 << 10
 //
 // A certificate rarely names the loopback address, so the client accepts exactly the access's certificate instead of checking a name.
 func (a Access) Client() *http.Client {
-	transport := &http.Transport{}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Authorities}}
 	if a.Certificate != nil {
 		transport.TLSClientConfig = &tls.Config{
 			InsecureSkipVerify: true, //nolint:gosec // VerifyConnection compares the whole certificate.

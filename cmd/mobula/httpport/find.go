@@ -3,6 +3,7 @@ package httpport
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,7 +19,7 @@ const AddressHelp = "the dashboard's URL, or a cluster's host:port, or a node's 
 // Find returns the access to the HTTP port that an address names. If the address is empty, Find uses the first of the variables that is set,
 // then MOBULA_ADDRESS and RAY_ADDRESS, and otherwise this machine's cluster.
 //
-// A URL is used with Ray's token. Any other address means a node on this machine, whose directory is returned too. If that node has no
+// A URL is used with Ray's token and MOBULA_CA_FILE. Any other address means a node on this machine, whose directory is returned too. If that node has no
 // HTTP port, the error is httproute.ErrNotServed.
 func Find(ctx context.Context, address string, variables ...string) (_ httproute.Access, nodeDir string, _ error) {
 	for _, name := range append(variables, "MOBULA_ADDRESS", "RAY_ADDRESS") {
@@ -28,7 +29,13 @@ func Find(ctx context.Context, address string, variables ...string) (_ httproute
 	switch {
 	case strings.HasPrefix(address, "http://"), strings.HasPrefix(address, "https://"):
 		token, err := raytoken.ForClient()
-		return httproute.Access{URL: strings.TrimRight(address, "/"), Token: token}, "", err
+		access := httproute.Access{URL: strings.TrimRight(address, "/"), Token: token}
+		if file := os.Getenv("MOBULA_CA_FILE"); err == nil && file != "" && strings.HasPrefix(address, "https://") {
+			if access.Authorities, err = httproute.ReadAuthorities(file); err != nil {
+				err = fmt.Errorf("read the certificates in MOBULA_CA_FILE: %w", err)
+			}
+		}
+		return access, "", err
 	case registry.NeedsLookup(address):
 		node, err := registry.Find(ctx, address)
 		if err != nil {

@@ -48,7 +48,7 @@ func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 		}
 		err = run(cmd, c, args)
 		if client.IsUntrusted(err) {
-			return fmt.Errorf("%w\nName the certificate of the server's authority with --verify or in SSL_CERT_FILE", err)
+			return fmt.Errorf("%w\nName the certificate of the server's authority with --verify or in MOBULA_CA_FILE", err)
 		}
 		return err
 	}

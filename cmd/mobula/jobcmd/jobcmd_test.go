@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"encoding/pem"
 	"io"
 	"log/slog"
 	"net/http"
@@ -10,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
 )
 
 func TestAProgramMayHaveTheNameOfAShellKeyword(t *testing.T) {
@@ -25,16 +28,58 @@ func TestAProgramMayHaveTheNameOfAShellKeyword(t *testing.T) {
 	}
 }
 
-func TestSubmitSaysHowToTrustTheServerAndHowToStop(t *testing.T) {
+// startServer starts a Jobs API with a certificate of an unknown authority. Its submissions succeed at once.
+func startServer(t *testing.T) *httptest.Server {
+	t.Helper()
 	t.Setenv("RAY_AUTH_TOKEN", strings.Repeat("t", 32))
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"submission_id": "one", "status": "SUCCEEDED", "done": true}`) // The command reports a lost answer.
 	}))
 	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 	server.StartTLS()
-	defer server.Close()
+	t.Cleanup(server.Close)
+	return server
+}
+
+func TestCommandsTrustTheAuthorityInTheEnvironment(t *testing.T) {
+	server, file := startServer(t), filepath.Join(t.TempDir(), "ca.pem")
+	t.Setenv("MOBULA_CA_FILE", file)
+	submit := func() error {
+		cmd := NewSubmit()
+		cmd.SetOut(io.Discard)
+		cmd.SetErr(io.Discard)
+		cmd.SetArgs([]string{"--address", server.URL, "--no-wait", "--", "true"})
+		return cmd.ExecuteContext(t.Context())
+	}
+	if err := submit(); err == nil || !strings.Contains(err.Error(), "read the certificates in MOBULA_CA_FILE") {
+		t.Errorf("without the file: %v", err)
+	}
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := submit(); err != nil {
+		t.Errorf("submit: %v", err)
+	}
+	access, _, err := httpport.Find(t.Context(), server.URL) // The other commands use this client.
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, err := access.NewRequest(t.Context(), http.MethodGet, "/", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := access.Client().Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = response.Body.Close() // It was not read.
+}
+
+func TestSubmitSaysHowToTrustTheServerAndHowToStop(t *testing.T) {
+	t.Setenv("MOBULA_CA_FILE", "")
+	server := startServer(t)
 	for verify, want := range map[string]string{
-		"true":  "with --verify or in SSL_CERT_FILE",
+		"true":  "with --verify or in MOBULA_CA_FILE",
 		"false": "mobula submission stop --address " + server.URL + " --verify false one\n",
 	} {
 		var out strings.Builder

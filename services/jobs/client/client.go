@@ -12,7 +12,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -36,7 +35,7 @@ type Config struct {
 	Access httproute.Access
 	// Headers are added to each request.
 	Headers map[string]string
-	// Authorities is a PEM file with the certificates to trust instead of the system's. SkipVerify trusts any certificate.
+	// Authorities is a PEM file with the certificates to trust instead of those of Access. SkipVerify trusts any certificate.
 	Authorities string
 	SkipVerify  bool
 }
@@ -75,14 +74,11 @@ func httpClient(cfg Config) (*http.Client, error) {
 	if cfg.Access.Certificate != nil {
 		return cfg.Access.Client(), nil
 	}
-	config := &tls.Config{InsecureSkipVerify: cfg.SkipVerify} //nolint:gosec // only if the user asks for it
+	config := &tls.Config{RootCAs: cfg.Access.Authorities, InsecureSkipVerify: cfg.SkipVerify} //nolint:gosec // only if the user asks for it
 	if cfg.Authorities != "" {
-		text, err := os.ReadFile(cfg.Authorities)
-		if err != nil {
+		var err error
+		if config.RootCAs, err = httproute.ReadAuthorities(cfg.Authorities); err != nil {
 			return nil, fmt.Errorf("read the certificates to trust: %w", err)
-		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s has no certificate in PEM", cfg.Authorities)
 		}
 	}
 	return &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}}, nil
