@@ -10,6 +10,7 @@ import _thread
 import importlib
 import json
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -30,6 +31,9 @@ NETWORK = "MOBULA_TEST_NETWORK"
 """The command of a proxy between the relay and the gateway, without its target. It is empty for a direct connection."""
 RECORD = "MOBULA_TEST_RECORD"
 """A file that gets the line "session" for each remote session, and the number of its cuts when it ends."""
+
+WAIT_S = 60
+"""How long a node may take to start, and a proxy to answer."""
 
 _FLAGS = {
     "CPUs": "cpus", "GPUs": "gpus", "Memory": "memory", "StoreBytes": "store-bytes", "SpillDir": "spill-dir", "SpillBytes": "spill-bytes",
@@ -54,10 +58,16 @@ def start_node(binary: str, settings: Mapping[str, Any], *, kept: bool = True, e
         stop = 'kill "$0"; while kill -0 "$0"; do sleep 0.1; done; rm -rf "$1"'
         watcher = f"exec 3<&0; (read -r _ <&3; {stop}) >/dev/null 2>&1 &"
         subprocess.run(["sh", "-c", watcher, str(started.pid), directory], stdin=theirs, process_group=started.pid, check=True)
+        deadline = time.monotonic() + WAIT_S
         while not os.fstat(banner.fileno()).st_size:
             if started.poll() is not None:
                 lifeline.close()
                 raise StartError(f"start a node: exit status {started.returncode}")
+            if time.monotonic() > deadline:
+                started.kill()
+                started.wait()
+                lifeline.close()
+                raise StartError(f"start a node: it was not ready after {WAIT_S} s")
             time.sleep(0.005)
     return lifeline, NodeProcess(started, directory)
 
@@ -67,6 +77,15 @@ def _record(line: str) -> None:
         file.write(line + "\n")
 
 
+def _read_line(pipe: Any) -> str:
+    """Returns the proxy's answer. The proxy writes one line for each request, so no line waits in the pipe's buffer."""
+    poller = select.poll()
+    poller.register(pipe, select.POLLIN)
+    if not poller.poll(WAIT_S * 1000):
+        raise TimeoutError(f"the proxy did not answer within {WAIT_S} s")
+    return str(pipe.readline().strip())
+
+
 def _through_proxy(target: str, stack: ExitStack) -> str:
     # The network outlasts a killed driver, so that the relay can report the driver's death.
     command = ["sh", "-c", '(cat; sleep 10) | "$@"', "sh", *os.environ[NETWORK].split(), "-target", target]
@@ -74,14 +93,16 @@ def _through_proxy(target: str, stack: ExitStack) -> str:
     assert proxy.stdin is not None and proxy.stdout is not None
 
     def stop(stdin: Any = proxy.stdin, stdout: Any = proxy.stdout) -> None:
-        with stdin, stdout:
-            print("count", file=stdin, flush=True)
-            _record(stdout.readline().strip())
-        os.killpg(proxy.pid, signal.SIGKILL)
-        proxy.wait()
+        try:
+            with stdin, stdout:
+                print("count", file=stdin, flush=True)
+                _record(_read_line(stdout))
+        finally:
+            os.killpg(proxy.pid, signal.SIGKILL)
+            proxy.wait()
 
     stack.callback(stop)
-    return proxy.stdout.readline().strip()
+    return _read_line(proxy.stdout)
 
 
 def _own_node(settings: Mapping[str, Any], stack: ExitStack) -> str:
