@@ -111,7 +111,7 @@ def test_a_program_runs_with_its_own_modules_and_without_anything_of_linux(addre
 
 
 def test_a_program_for_ray_connects_and_its_workers_lack_the_modules_that_it_did_not_send(address: str, tmp_path: Path) -> None:
-    (tmp_path / "unsent.py").touch()
+    (tmp_path / "unsent.py").write_text("class Thing: pass")
     program = """
         import importlib.util, ray, unsent
 
@@ -121,8 +121,14 @@ def test_a_program_for_ray_connects_and_its_workers_lack_the_modules_that_it_did
             return ray.__commit__, importlib.util.find_spec("unsent")
 
         print(ray.get(finds.remote()))
+        in_code, in_argument = ray.remote(lambda: unsent.Thing()).remote(), ray.remote(lambda _: None).remote(unsent.Thing())
+        for ref in (in_code, in_argument, ray.remote(lambda: __import__("unsent")).remote()):
+            try:
+                ray.get(ref)
+            except Exception as error:
+                print(str(error).count("'working_dir'") or error)
     """
-    assert run(tmp_path, program, "-m", "mobula.ray", RAY_ADDRESS=address.replace("mobula", "ray")) == "('mobula', None)\n"
+    assert run(tmp_path, program, "-m", "mobula.ray", RAY_ADDRESS=address.replace("mobula", "ray")) == "('mobula', None)\n1\n1\n1\n"
 
 
 def test_large_values_pass_through_a_small_store_and_one_that_cannot_fit_is_refused(address: str) -> None:

@@ -274,6 +274,8 @@ def _open(
     environment = check_environment(submission.merge_environment(runtime_env))
     gateway = directory if remote.is_remote(directory) else None
     hello = make_remote_hello(namespace, logs) if gateway else make_hello(namespace, logs, whole_environment=directory is None)
+    if gateway:
+        hello.worker_env["MOBULA_REMOTE_DRIVER"] = "1"
     if tracing_hook:
         from mobula._calls import tracing
 

@@ -323,6 +323,12 @@ def _put_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execut
     return refs
 
 
+_REMOTE_MODULES = (
+    "Workers do not see the files of a remote driver. If the module is your own, send it with init(runtime_env={'working_dir': '.'}). "
+    "If it is a package, install it on the nodes, or list it under 'pip' in runtime_env."
+)
+
+
 def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, task: Task | None, actor_repr: str) -> bytes:
     """Returns the encoded error value for a task's exception."""
     from mobula._values import errors
@@ -334,6 +340,9 @@ def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, tas
 
         if isinstance(e, portable.RefusalError):
             return e.encode(entry, execute, os.getpid())
+    missing_module = isinstance(e, ModuleNotFoundError) or isinstance(e.__cause__, ModuleNotFoundError)
+    if missing_module and "MOBULA_REMOTE_DRIVER" in os.environ and _REMOTE_MODULES not in getattr(e, "__notes__", ()):
+        e.add_note(_REMOTE_MODULES)
     name = entry.name
     title = entry.short
     if execute.actor_id:
