@@ -33,6 +33,7 @@ type Conn struct {
 	after    []func()   // called when out has been written
 	err      error      // first fatal error
 	outMax   int
+	explains bool // see ExplainOverflow
 
 	writeMu sync.Mutex // held by whoever writes
 	tail    []byte     // taken from out and not yet written; guarded by writeMu
@@ -117,8 +118,8 @@ func (c *Conn) send(kind mobulav1.FrameKind, m Message, f *os.File, after func()
 		return c.err
 	}
 	if len(c.out)+size > c.outMax {
-		c.failLocked(ErrSlowPeer)
-		return c.err
+		c.overflowLocked()
+		return ErrSlowPeer
 	}
 	at := len(c.out)
 	out, err := appendFrame(c.out, kind, m, size)
@@ -352,10 +353,7 @@ func (c *Conn) failLocked(err error) {
 		return
 	}
 	c.err = err
-	for _, f := range c.outFiles {
-		closeFile(f.file)
-	}
-	c.out, c.outFiles, c.after = nil, nil, nil
+	c.dropBacklogLocked()
 	close(c.done)
 	_ = c.nc.Close() // the connection is given up; its error is c.err
 }

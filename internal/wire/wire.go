@@ -26,7 +26,7 @@ var (
 	// ErrFrameTooLarge means that a payload is longer than MaxPayload: nothing was sent.
 	ErrFrameTooLarge = errors.New("frame exceeds 1 MiB")
 	// ErrSlowPeer means that the peer does not read: what waits for it reached the limit and the connection was cut.
-	ErrSlowPeer = errors.New("peer does not read; connection cut")
+	ErrSlowPeer = errors.New("the connection was closed because too many frames were waiting for the peer to read them")
 	// ErrClosed means that this side closed the connection.
 	ErrClosed = errors.New("connection closed")
 )

@@ -24,6 +24,7 @@ type commitBarrier struct {
 	*shared
 	loop     *eventLoop
 	recorder *recorder.Recorder
+	answers  *answerPacer
 
 	overdue uint64 // the number of the last command that was queued when a wait timed out
 }
@@ -31,6 +32,7 @@ type commitBarrier struct {
 // heldFrames are the frames of a session that wait for a commit.
 type heldFrames struct {
 	frames []heldFrame
+	bytes  int    // the size of their payloads
 	after  uint64 // the number of the command that new frames wait for
 }
 
@@ -58,6 +60,7 @@ func (h *heldFrames) add(kind mobulav1.FrameKind, m wire.Message) {
 		panic("invariant: a message can be encoded: " + err.Error())
 	}
 	h.frames = append(h.frames, heldFrame{kind, payload, h.after})
+	h.bytes += len(payload)
 }
 
 // hold makes the frames that are sent to a session from now on wait until all commands that are queued now have been committed.
@@ -88,10 +91,12 @@ func (cb *commitBarrier) sendCommitted(s *session) {
 			s.held = nil
 			for _, f := range held.frames[:due] {
 				cb.loop.send(s, f.kind, f.payload)
+				held.bytes -= len(f.payload)
 			}
 			if more {
 				held.frames, s.held = held.frames[due:], held
 			}
+			cb.answers.resume(s)
 		})
 	}
 }

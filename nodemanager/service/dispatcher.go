@@ -189,6 +189,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	}
 	markShared(t.tmpl.job, w.job, t.refs)
 	room := wire.MaxPayload - len(t.raw) - executeOverhead - 8*len(m.RefArgs) // for inline values; their ids are in the Submit already
+	behind := len(m.RefArgs) > 0 && s.conn.Backlog() > dp.limits.backlog      // A busy actor gets many calls before it reads any.
 	for i, r := range m.RefArgs {
 		o := t.refs[i]
 		var value []byte // It stays empty if the object is being reconstructed. The worker then asks for it.
@@ -196,6 +197,8 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 			markShared(jobOf(o), w.job, v.Refs)
 			if value = v.Encoded; v.Stored {
 				value = dp.storage.pinArgument(s, o)
+			} else if behind {
+				value = nil
 			}
 		}
 		if room -= len(value); room < 0 {

@@ -59,7 +59,9 @@ func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error 
 	case mobulav1.FrameKind_FRAME_KIND_CREDIT:
 		return handle(s, payload, func(s *session, m *mobulav1.Credit) error {
 			n.output.onWritten(s, m.GetAcked())
-			return n.jobs.onCredit(s, m)
+			err := n.jobs.onCredit(s, m)
+			n.answers.resume(s)
+			return err
 		})
 	case mobulav1.FrameKind_FRAME_KIND_CANCEL:
 		return handle(s, payload, n.tasks.onCancel)

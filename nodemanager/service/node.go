@@ -39,6 +39,7 @@ type Node struct {
 	storage        *storeDriver
 	jobs           *jobTable
 	queries        *queryServer
+	answers        *answerPacer
 	objects        *objectTable
 	workers        *workerTable
 	usage          *usageSampler

@@ -24,6 +24,7 @@ type objectTable struct {
 	*shared
 	loop    *eventLoop
 	storage *storeDriver
+	answers *answerPacer
 
 	remote     remoteValues
 	reborrower lostObjectFinder
@@ -54,16 +55,24 @@ type lostObjectFinder interface {
 // inlineMax is the largest encoded value that stays out of the object store: 100 KiB, and room for its envelope.
 const inlineMax = 100<<10 + 4096
 
-// deliver sends an object's value to a session, or only tells the session that the object is ready. A value for which the client has asked is
+// deliver calls deliverNow, unless an inline value that the session has asked for must wait until the session has read more.
+func (ot *objectTable) deliver(s *session, e ownership.Effect) {
+	if s == nil {
+		return
+	}
+	if v := e.Object.Value(); e.Sequence == 0 && !e.ReadyOnly && v != nil && !v.Stored && ot.answers.postpone(s, e.Object) {
+		return
+	}
+	ot.deliverNow(s, e)
+}
+
+// deliverNow sends an object's value to a session, or only tells the session that the object is ready. A value for which the client has asked is
 // always sent. A task's result is pushed, except in these cases:
 //   - The client's credit for results is used up.
 //   - The value is stored, and the store is under pressure or the submitter has released the ref. In the last case nobody would unpin the
 //     value.
 //   - The value is stored on a peer, where the next task that needs it may run.
-func (ot *objectTable) deliver(s *session, e ownership.Effect) {
-	if s == nil {
-		return
-	}
+func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	if e.Object.Value() == nil { // The object was lost meanwhile, and is being reconstructed.
 		ot.dir.Subscribe(e.Object, s.id, e.Sequence, e.ReadyOnly)
 		return
@@ -98,7 +107,7 @@ func (ot *objectTable) deliver(s *session, e ownership.Effect) {
 			r.Value = value
 		}
 		markShared(jobOf(e.Object), s.job, v.Refs)
-		s.flow.pushedBytes += size
+		s.flow.pushedBytes += uint64(len(r.Value)) // This is what the client counts.
 	}
 	ot.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
 }

@@ -40,7 +40,12 @@ type session struct {
 	flow     flow
 	dirty    bool        // frames were appended since the last flush
 	held     *heldFrames // frames that wait behind a commit barrier; nil while frames are sent at once
+
+	postponed postponedAnswers
 }
+
+// remoteDriver reports whether the session is that of a driver behind the gateway. Such a driver has no process on this machine.
+func (s *session) remoteDriver() bool { return s.pid == 0 && s.worker == nil && s.link == nil }
 
 // begin gives a new session its connection.
 func (s *session) begin(conn *wire.Conn) {

@@ -232,6 +232,7 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 	}
 	j.driver, j.code.executable, j.ownsNode = s, executable, s.owner && h.GetOwnsNode()
 	s.job = j
+	s.conn.ExplainOverflow()
 	ss.jobs.add(j)
 	ss.storage.openSession(s)
 	ss.jobs.recordStart(j, h)

@@ -55,6 +55,7 @@ const startingMin = 4
 type limits struct {
 	name, labels, templates, maxCallSite, callSites, args int
 	returns                                               uint32
+	backlog                                               int // see backlogMax
 
 	claim     time.Duration // how long an actor waits for its name before it fails
 	answer    time.Duration // how long a query waits for the control plane
@@ -79,7 +80,7 @@ func newLimits(cfg Config) limits {
 		answer = localQueryTimeout
 	}
 	l := limits{
-		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000,
+		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000, backlog: backlogMax,
 		claim: answer, answer: answer, refusal: refusalLifetime, cancel: cancelGrace, interrupt: interruptGrace, lost: lostGrace,
 		barrier: barrierTimeout, transfer: transferTimeout, reserve: reserveTimeout, spread: spreadWait,
 		hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,

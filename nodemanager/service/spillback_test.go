@@ -97,6 +97,9 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 		return open(t, func(c *Config) {
 			c.NodeID, c.Network, c.Address = node, port{e, node}, extra.Address
 			c.HeartbeatInterval = extra.HeartbeatInterval
+			if extra.adjustLimits != nil {
+				c.adjustLimits = extra.adjustLimits
+			}
 			c.Scheduler.OverdueCheckNs = cmp.Or(extra.Scheduler.OverdueCheckNs, c.Scheduler.OverdueCheckNs)
 			maps.Copy(c.Resources.Custom, extra.Resources.Custom)
 		})

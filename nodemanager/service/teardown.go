@@ -2,11 +2,13 @@ package service
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -62,6 +64,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.cfg.OwnerGone() // The whole node exits, so nothing needs to be freed.
 			return
 		}
+		n.answers.sessionGone(s)
 		mayHaveRecords := n.peers.mayHaveRecords(s.link)
 		if !mayHaveRecords { // Otherwise the ownership transfer may need the holds, and drops them afterwards.
 			n.templates.sessionGone(s)
@@ -78,7 +81,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 		case w == nil:
 			n.jobs.driverGone(s.job, err)
 		default:
-			w.session = nil
+			w.session, w.overflowed = nil, errors.Is(err, wire.ErrSlowPeer)
 			if w.exit != nil {
 				n.workerEnded(w.id, *w.exit)
 			} else if n.workers.get(w.id) == w {

@@ -29,7 +29,8 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.storage = &storeDriver{shared: n.shared, loop: n.loop, reads: make(map[id.Object][]func())}
 	n.jobs = &jobTable{shared: n.shared, events: n.events, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
 	n.queries = &queryServer{shared: n.shared, loop: n.loop, recorder: n.recorder}
-	n.objects = &objectTable{shared: n.shared, loop: n.loop, storage: n.storage}
+	n.answers = &answerPacer{shared: n.shared, loop: n.loop}
+	n.objects = &objectTable{shared: n.shared, loop: n.loop, storage: n.storage, answers: n.answers}
 	n.workers = &workerTable{shared: n.shared, loop: n.loop, byID: make(map[id.Worker]*worker), startErrors: make(map[id.Job]*mobulav1.ErrorValue)}
 	n.usage = &usageSampler{shared: n.shared, loop: n.loop, activity: n.activity, events: n.events, workers: n.workers, series: activity.NewSeries()}
 	n.output = &workerOutput{shared: n.shared, loop: n.loop, workers: n.workers}
@@ -51,7 +52,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.groups = &placementGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, status: n.status, jobs: n.jobs, queries: n.queries, tasks: n.tasks, actors: n.actors, peers: n.peers, spillback: n.spillback, search: n.groupSearch, byID: make(map[[16]byte]*placementGroup)}
 	n.detachedGroups = &detachedGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, spillback: n.spillback, groups: n.groups, records: make(map[[16]byte]*mobulav1.DetachedGroup)}
 	n.collector = &handleCollector{shared: n.shared, loop: n.loop, actors: n.actors, groups: n.groups}
-	n.barrier = &commitBarrier{shared: n.shared, loop: n.loop, recorder: n.recorder}
+	n.barrier = &commitBarrier{shared: n.shared, loop: n.loop, recorder: n.recorder, answers: n.answers}
 	n.lineageRecords = &lineageRecords{shared: n.shared, recorder: n.recorder, jobs: n.jobs, barrier: n.barrier}
 	n.resolver = &actorResolver{shared: n.shared, loop: n.loop, recorder: n.recorder, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors}
 	n.fencer = &fencer{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, workers: n.workers, actors: n.actors}
@@ -79,6 +80,7 @@ func (n *Node) wireUpward() {
 	n.storage.locations = n.locations
 	n.storage.dispatcher = n.dispatcher
 	n.jobs.drainer = n.drainer
+	n.answers.send = n.objects.deliverNow
 	n.objects.remote = n.remote
 	n.objects.reborrower = n.reborrower
 	n.workers.envs = n.envs

@@ -31,6 +31,7 @@ type worker struct {
 	abandonedRefs map[uint64]abandonedRefs   // the objects that those tasks may still read, by handle
 	started       time.Time
 	ready         bool
+	overflowed    bool        // the node has closed its session because it did not read
 	killed        string      // why the node killed it, or ""
 	lastDispatch  int64       // when it got its latest task or actor, on the node's clock
 	hosted        hostedActor // the latest actor that it has hosted, by which that actor's logs are found

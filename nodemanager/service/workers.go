@@ -119,6 +119,8 @@ func (wt *workerTable) crashError(w *worker, exit workerpool.ExitReason) *mobula
 	}
 	if w.killed != "" {
 		e.Message = "the node killed the worker: " + w.killed
+	} else if w.overflowed {
+		e.Message = "the node closed the worker's session because too many frames were waiting for the worker to read them"
 	}
 	return e
 }

@@ -39,6 +39,7 @@ func (d *driver) serve(program, work context.Context) {
 	if conn == nil {
 		return
 	}
+	conn.ExplainOverflow()
 	d.conn.Store(conn)
 	defer context.AfterFunc(program, func() { _ = conn.NetConn().SetDeadline(time.Now().Add(drainTimeout)) })() // It may be closed already.
 	left := make(chan struct{})
