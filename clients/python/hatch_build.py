@@ -39,6 +39,7 @@ _TAGS = {
     ("darwin", "amd64"): "macosx_12_0_x86_64",
     ("darwin", "arm64"): "macosx_12_0_arm64",
 }
+_HOST = (sys.platform, {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine()))
 _NO_GO = """\
 mobula's wheel is built here from source, and its binary needs the Go toolchain (1.26 or newer), which is not on PATH.
 Install Go (https://go.dev/dl), or a wheel for your platform, or set MOBULA_BUILD_BINARY to a mobula binary."""
@@ -77,9 +78,8 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         package = Path(self.root, "src", "mobula")
         extension = package / "_fast.abi3.so"
         extension.unlink(missing_ok=True)
-        machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
         cross_compiler = os.environ.get("MOBULA_BUILD_CC")
-        if not cross_compiler and (os.environ.get("GOOS") or sys.platform, os.environ.get("GOARCH") or machine) != (sys.platform, machine):
+        if not cross_compiler and _target() != _HOST:
             return "it cannot be built for another platform"
         if os.environ.get("MOBULA_PURE_PYTHON", "0") not in ("", "0"):
             return "MOBULA_PURE_PYTHON is set"
@@ -145,11 +145,18 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         named = os.environ.get("MOBULA_BUILD_PLATFORM")
         if named:
             return named
-        target = json.loads(self._go("env", "-json", "GOOS", "GOARCH"))
-        system, machine = target["GOOS"], target["GOARCH"]
+        if shutil.which("go") is None:  # The binary is a finished one.
+            system, machine = _target()
+        else:
+            system, machine = self._go("env", "GOOS", "GOARCH").split()
         if (system, machine) not in _TAGS:
             raise RuntimeError(f"mobula does not run on {system}/{machine}")
         return _TAGS[system, machine]
+
+
+def _target() -> tuple[str, str]:
+    """Returns Go's names of the system and the architecture that the environment asks for."""
+    return os.environ.get("GOOS") or _HOST[0], os.environ.get("GOARCH") or _HOST[1]
 
 
 def _documents(text: str) -> Iterator[dict[str, Any]]:
