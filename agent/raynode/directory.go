@@ -51,7 +51,9 @@ func claim(dir string) error {
 	if err == nil {
 		err = unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 	}
-	if err != nil {
+	if errors.Is(err, unix.EAGAIN) {
+		return fmt.Errorf("another head is using %s", dir)
+	} else if err != nil {
 		return fmt.Errorf("lock %s: %w", dir, err)
 	}
 	if err := registry.RecordRayStart(dir); err != nil {
@@ -86,7 +88,7 @@ func prune() {
 	stopped := 0
 	for _, start := range registry.RayStarts() {
 		switch _, held, err := holder(start.Dir); {
-		case errors.Is(err, os.ErrNotExist):
+		case errors.Is(err, os.ErrNotExist), err == nil && !held && filepath.Base(start.Dir) == storedName:
 			start.Forget()
 		case err == nil && !held:
 			stopped++

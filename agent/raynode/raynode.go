@@ -3,6 +3,7 @@
 // Such a node differs from one of "mobula up" in these ways:
 //
 //   - It keeps nothing across starts. Each start has a new directory, and a head creates a new cluster with a new certificate authority.
+//     The exception is a head that was given a storage directory.
 //   - Members join with a shared secret, which is Ray's authentication token.
 //   - A member waits for a head that is not up yet. If it loses its head, it stops its work, waits again, and joins as a new node.
 package raynode
@@ -30,8 +31,8 @@ const retryFirst, retryLimit = 50 * time.Millisecond, time.Second
 
 // Config configures Run.
 type Config struct {
-	// Node configures the node, whose directory must come from NewDir. A head needs its SharedSecret. Run finds that of a member each time
-	// the member joins.
+	// Node configures the node, whose directory must come from NewDir or HeadStorage. A head needs its SharedSecret. Run finds that of a
+	// member each time the member joins.
 	Node agent.Config
 	// Password is the secret of a member that finds no token, or whose token the head refuses. It may be empty.
 	Password string

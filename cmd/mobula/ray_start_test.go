@@ -321,6 +321,9 @@ func TestRayStartRefusesBadInput(t *testing.T) {
 	m.with("RAY_AUTH_TOKEN_PATH="+filepath.Join(m.home, "missing")).refuses(exitFailed, "RAY_AUTH_TOKEN_PATH", head()...)
 	m.with("KUBERAY_GEN_RAY_START_CMD=ray start").refuses(exitFailed, "authOptions", head()...)
 	m.with("RAY_ENABLE_K8S_TOKEN_AUTH=true").refuses(exitFailed, "service accounts", head()...)
+	m.with("RAY_REDIS_ADDRESS=redis:6379").refuses(exitFailed, "cannot keep its state in Redis", head()...)
+	m.with("RAY_gcs_storage=rocksdb").refuses(exitFailed, "needs a directory in RAY_gcs_storage_path", head()...)
+	m.with("RAY_gcs_storage=tape").refuses(exitFailed, "want memory or rocksdb", head()...)
 	if _, err := os.Stat(filepath.Join(m.home, ".ray")); err == nil {
 		t.Error("a refused start has created a token")
 	}

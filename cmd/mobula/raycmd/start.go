@@ -109,6 +109,7 @@ type launch struct {
 	binding raynode.Binding
 	cfg     raynode.Config
 	secret  raynode.Secret // of a head
+	storage string         // the directory of a head that keeps its state, or empty
 	// report is set in the process in the background. It sends the banner to the process that the user started.
 	report func(banner string) error
 }
@@ -143,6 +144,9 @@ func (l *launch) note(sentence string) {
 
 // asHead makes the node a head. Port 0 picks a free port.
 func (l *launch) asHead(port int) (err error) {
+	if l.storage, err = raynode.HeadStorage(); err != nil {
+		return err
+	}
 	if l.secret, err = raynode.HeadSecret(l.cfg.Password); err != nil {
 		return err
 	}
@@ -178,6 +182,29 @@ func (l *launch) asMember(head raynode.HeadAddress, rejoinTimeout time.Duration)
 	return l.flags.http.apply(l)
 }
 
+// prepareDir gives the node its directory.
+func (l *launch) prepareDir() (err error) {
+	node := &l.cfg.Node
+	switch {
+	case l.storage != "":
+		node.Dir, node.Durable = l.storage, true
+		node.DataDir, err = raynode.OpenStorage(l.storage, l.flags.tempDir)
+	case l.inBackground():
+		node.Dir = os.Getenv(dirVariable)
+	default:
+		node.Dir, err = raynode.NewDir(l.flags.tempDir)
+	}
+	return err
+}
+
+// removeDir removes the directory of a node that did not start. Scripts repeat a start until it succeeds, so nothing may pile up.
+func (l *launch) removeDir() error {
+	if l.storage != "" {
+		return nil
+	}
+	return os.RemoveAll(l.cfg.Node.Dir)
+}
+
 // detach starts the node in the background, and returns when it is ready.
 func (l *launch) detach() (err error) {
 	if join := l.cfg.Node.Join; join != nil { // The wait happens here, because a process in the background must be ready within a minute.
@@ -186,32 +213,29 @@ func (l *launch) detach() (err error) {
 			return err
 		}
 	}
-	if l.cfg.Node.Dir, err = raynode.NewDir(l.flags.tempDir); err != nil {
+	if err := l.prepareDir(); err != nil {
 		return err
 	}
 	if err = os.Setenv(dirVariable, l.cfg.Node.Dir); err == nil {
 		err = l.program.Detach(l.cmd, l.cfg.Node.Dir)
 	}
-	if err != nil { // The error has the end of the log. Scripts repeat a start until it succeeds, so nothing may pile up.
-		err = errors.Join(err, os.RemoveAll(l.cfg.Node.Dir))
+	if err != nil { // The error has the end of the log.
+		err = errors.Join(err, l.removeDir())
 	}
 	return errors.Join(err, os.Unsetenv(dirVariable))
 }
 
 // run runs the node in this process until it stops.
 func (l *launch) run(ctx context.Context) (err error) {
+	if err := errors.Join(l.prepareDir(), os.Unsetenv(dirVariable)); err != nil {
+		return err
+	}
 	report := l.report
-	if l.inBackground() {
-		l.cfg.Node.Dir, err = os.Getenv(dirVariable), os.Unsetenv(dirVariable)
-	} else {
-		l.cfg.Node.Dir, err = raynode.NewDir(l.flags.tempDir)
+	if !l.inBackground() {
 		report = func(banner string) error {
 			_, err := io.WriteString(l.cmd.OutOrStdout(), banner)
 			return err
 		}
-	}
-	if err != nil {
-		return err
 	}
 	started := false
 	l.cfg.Ready = func(node *agent.Agent) error {
@@ -223,7 +247,7 @@ func (l *launch) run(ctx context.Context) (err error) {
 		return report(banner)
 	}
 	if err = raynode.Run(ctx, l.cfg); !started && !l.inBackground() {
-		return errors.Join(err, os.RemoveAll(l.cfg.Node.Dir))
+		return errors.Join(err, l.removeDir())
 	}
 	return err
 }
