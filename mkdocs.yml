@@ -126,6 +126,8 @@ nav:
   - Deploy:
       - Overview: deploy/index.md
       - deploy/machines.md
+      - deploy/helm.md
+      - KubeRay: deploy/kuberay.md
       - deploy/slurm.md
       - deploy/helm.md
   - Libraries:

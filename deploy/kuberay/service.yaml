@@ -35,7 +35,7 @@ spec:
           - name: Greeter
             num_replicas: 2
             user_config: {greeting: Hello}
-            ray_actor_options: {num_cpus: 1}
+            ray_actor_options: {num_cpus: 0.5}
   rayClusterConfig:
     rayVersion: "2.60.0"
     authOptions:

@@ -3,8 +3,10 @@
 import errno
 import os
 import socket
+from pathlib import Path
 
 import pytest
+from harness import kernel
 from harness.kubectl import Namespace
 from harness.layout import IMAGE
 
@@ -37,3 +39,13 @@ def test_the_cluster_is_isolated_from_the_machine() -> None:
     for path in ("/proc/sys/vm/swappiness", "/proc/sys/kernel/panic"):
         with pytest.raises(OSError, check=lambda error: error.errno == errno.EROFS):
             os.close(os.open(path, os.O_WRONLY))
+
+
+def test_a_changed_kernel_setting_fails_the_run() -> None:
+    setting = Path("/proc/sys/net/ipv4/tcp_keepalive_probes")  # It belongs to the cluster's network namespace.
+    before = setting.read_text()
+    try:
+        with pytest.raises(SystemExit, match=setting.name), kernel.unchanged():
+            setting.write_text(str(int(before) + 1))
+    finally:
+        setting.write_text(before)

@@ -34,7 +34,8 @@ class Namespace:
 
     def apply(self, *objects: Object) -> None:
         """Creates or updates objects. The API server refuses unknown fields."""
-        self.run("apply", "--server-side", "--filename=-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+        manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+        self.run("apply", "--server-side", "--force-conflicts", "--filename=-", stdin=manifest)
 
     def get(self, resource: str) -> Object:
         """Returns one object, such as "pod/NAME"."""
