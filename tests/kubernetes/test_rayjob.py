@@ -38,9 +38,21 @@ def test_a_job_fails_with_the_error_of_its_task(kube: Namespace) -> None:
     assert "ZeroDivisionError" in kube.run("logs", "job/squares")
 
 
-@pytest.mark.parametrize("mode", ["HTTPMode", "SidecarMode"])
-def test_a_job_is_submitted_in_another_mode(kube: Namespace, mode: str) -> None:
+def test_the_operator_submits_a_job_itself(kube: Namespace) -> None:
     code, job = example("job.yaml")
-    job["spec"]["submissionMode"] = mode
+    job["spec"]["submissionMode"] = "HTTPMode"
     status = run(kube, code, without_workers(job))
+    assert (status["jobDeploymentStatus"], status["jobStatus"]) == ("Complete", "SUCCEEDED"), status
+
+
+def test_a_sidecar_submits_a_job(kube: Namespace) -> None:
+    """The program waits until KubeRay has seen it run. If the sidecar exited earlier, the head's pod would never become ready."""
+    code, job = example("job.yaml")
+    job["spec"]["submissionMode"] = "SidecarMode"
+    code["data"]["squares.py"] += "import time\nwhile not os.path.exists('/tmp/seen'):\n    time.sleep(0.2)\n"
+    kube.apply(code, without_workers(job))
+    kube.wait("rayjob/squares", "jsonpath={.status.jobStatus}=RUNNING")
+    kube.exec(kube.pods("ray.io/node-type=head")[0], "touch", "/tmp/seen")
+    kube.wait("rayjob/squares", "jsonpath={.status.endTime}")
+    status = kube.get("rayjob/squares")["status"]
     assert (status["jobDeploymentStatus"], status["jobStatus"]) == ("Complete", "SUCCEEDED"), status
