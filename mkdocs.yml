@@ -129,7 +129,6 @@ nav:
       - deploy/helm.md
       - KubeRay: deploy/kuberay.md
       - deploy/slurm.md
-      - deploy/helm.md
   - Libraries:
       - libraries/data.md
       - libraries/train.md
