@@ -31,7 +31,7 @@ const (
 // serves. A test compares them with the schemas.
 var declared = map[string]map[string]Role{
 	"/mobula.v1.NodeService/": {
-		"Shutdown": User, "Drain": Node | User, "Explain": Node | User, "GetStatus": Node | User, "GetClock": Node | User,
+		"Shutdown": User, "Drain": Node | User | SecretHolder, "Explain": Node | User, "GetStatus": Node | User, "GetClock": Node | User,
 		"ListTasks": Node | User, "SummarizeTasks": Node | User, "ListActors": Node | User, "ListObjects": Node | User, "ListNodes": Node | User | SecretHolder,
 		"ListJobs": Node | User, "ListWorkers": Node | User, "ListRuntimeEnvs": Node | User, "ListPlacementGroups": Node | User,
 		"ListEvents": Node | User, "ListLogs": Node | User, "ReadLog": Node | User,
@@ -50,6 +50,10 @@ var declared = map[string]map[string]Role{
 	},
 	"/mobula.v1.ClusterService/":         {"Join": Anonymous | SecretHolder, "Renew": Node},
 	"/mobula.servers.v1.ServersService/": {"ListServers": Node | User, "RemoveServer": User, "SetShards": User, "Backup": User},
+	// KubeRay's autoscaler has only the shared secret. Anyone with that secret could also join, and then act as a node.
+	"/mobula.cluster.v1.AutoscalerService/": {
+		"ReportAutoscaler": User | SecretHolder, "GetResourceRequest": User | SecretHolder, "SetResourceRequest": User,
+	},
 	"/mobula.cluster.v1.AccessService/": {
 		"Probe": Node, "Enlist": Node, "CreateToken": User, "ListTokens": User, "RevokeToken": User,
 	},

@@ -55,9 +55,13 @@ func TestAnonymousCallersMayOnlyCallJoin(t *testing.T) {
 	}
 }
 
-func TestSecretHoldersMayOnlyJoinAndReadTheStatus(t *testing.T) {
+func TestSecretHoldersMayOnlyJoinReadTheStatusAndAutoscale(t *testing.T) {
 	t.Parallel()
-	allowed := map[string]bool{"/mobula.v1.ClusterService/Join": true, "/mobula.v1.NodeService/ListNodes": true, "/mobula.v1.ActivityService/GetWaiting": true}
+	allowed := map[string]bool{
+		"/mobula.v1.ClusterService/Join": true, "/mobula.v1.NodeService/ListNodes": true, "/mobula.v1.ActivityService/GetWaiting": true,
+		"/mobula.v1.NodeService/Drain": true, "/mobula.cluster.v1.AutoscalerService/ReportAutoscaler": true,
+		"/mobula.cluster.v1.AutoscalerService/GetResourceRequest": true,
+	}
 	for _, method := range methodsOfSchemas(t) {
 		if (Of(method)&SecretHolder != 0) != allowed[method] {
 			t.Errorf("%s may be called by %b", method, Of(method))

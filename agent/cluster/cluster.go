@@ -152,6 +152,7 @@ func hostOf(address string) string {
 
 // Register implements agent.Cluster.
 func (c *cluster) Register(r grpc.ServiceRegistrar) {
+	clusterv1.RegisterAutoscalerServiceServer(r, newAutoscalerKeys(c))
 	if c.server != nil {
 		c.server.Register(r)
 		return

@@ -11,6 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/authority"
 	"github.com/mobula-dev/mobula/agent/transport"
+	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/raytoken"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
@@ -37,6 +38,7 @@ func (c *cluster) serveSecretHolders(state *stateapi.Server) {
 	if c.acceptsSecret() {
 		c.holders = c.serveRPC(func(r grpc.ServiceRegistrar) {
 			mobulav1.RegisterClusterServiceServer(r, c.server)
+			clusterv1.RegisterAutoscalerServiceServer(r, newAutoscalerKeys(c))
 			state.Register(r)
 		})
 	}
@@ -75,7 +77,7 @@ func (k credential) dial(ctx context.Context, address string) (net.Conn, error) 
 	return transport.DialBootstrap(ctx, address, k.token.Authority)
 }
 
-// DialHead connects to a head with the shared secret, without joining. The connection serves ListNodes and GetWaiting, for half a minute.
+// DialHead connects to a head with the shared secret, without joining. For half a minute, the connection serves what package authz allows.
 func DialHead(ctx context.Context, address string, secret *agent.SharedSecret) (*grpc.ClientConn, error) {
 	if err := checkSecret(secret); err != nil {
 		return nil, err

@@ -21,6 +21,10 @@ const (
 	JoinTokens = "mobula.dev/join-tokens"
 	// Submissions has the record of each submission, under its id.
 	Submissions = "mobula.dev/submissions"
+	// AutoscalerStatus has the latest report of the autoscaler, a mobulav1.AutoscalerStatus.
+	AutoscalerStatus = "mobula.dev/autoscaler-status"
+	// Autoscaler has the users' request for resources, which clients may write.
+	Autoscaler = "mobula.dev/autoscaler"
 )
 
 // Supervisors begins the namespace of the job that supervises a submission. The submission's id follows it.
@@ -32,7 +36,7 @@ func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Pre
 // IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.
 func IsInternal(namespace string) bool {
 	switch namespace {
-	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions:
+	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions, AutoscalerStatus:
 		return true
 	default:
 		return false

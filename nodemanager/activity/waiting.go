@@ -33,7 +33,12 @@ func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingRes
 		resp.Groups = resp.Groups[:last]
 	}
 	resp.Demands = mergeBy(resp.Demands, func(d *mobulav1.Demand) string {
-		return fmt.Sprintf("%v %t %q", d.GetResources(), d.GetInfeasible(), d.GetConstraint())
+		key := fmt.Appendf(nil, "%v %t %q %q %q %x %d", d.GetResources(), d.GetInfeasible(), d.GetConstraint(), d.GetLabelSelector(), d.GetFallbackStrategy(),
+			d.GetNodeId(), d.GetStrategy())
+		for _, b := range d.GetBundles() {
+			key = fmt.Appendf(key, " %d %v", b.GetCount(), b.GetResources())
+		}
+		return string(key)
 	}, func(to, from *mobulav1.Demand) {
 		to.Count += from.GetCount()
 		to.SinceUnixNs = earliest(to.SinceUnixNs, from.GetSinceUnixNs())

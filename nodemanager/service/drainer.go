@@ -190,7 +190,7 @@ func (dn *drainer) mayLeave(values int, size uint64) bool {
 
 // blockers describes what keeps the node from leaving. Unfinished calls of restartable actors are not included, but are counted in calls.
 func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls int) {
-	tasks, drivers := 0, 0
+	tasks, drivers := 0, countDrivers(dn.loop)
 	for _, j := range dn.jobs.all() {
 		tasks += j.budget.tasks
 	}
@@ -202,11 +202,6 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 			calls += a.Waiting() + len(a.InFlight())
 		default:
 			actors = append(actors, "actor "+a.String()+", which cannot be restarted on another node")
-		}
-	}
-	for _, s := range dn.loop.allSessions() {
-		if s.link == nil && s.worker == nil {
-			drivers++
 		}
 	}
 	if tasks > calls {
@@ -223,6 +218,16 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 		actors = append(actors[:blockingActorsMax], plural(more, "more actor", "more actors"))
 	}
 	return append(blockers, actors...), calls
+}
+
+// countDrivers returns how many drivers are connected to this node.
+func countDrivers(loop *eventLoop) (drivers int) {
+	for _, s := range loop.allSessions() {
+		if s.link == nil && s.worker == nil {
+			drivers++
+		}
+	}
+	return drivers
 }
 
 // plural formats a count with the matching form of a noun.

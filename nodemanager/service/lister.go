@@ -121,6 +121,8 @@ func (ls *lister) Status(ctx context.Context) (*mobulav1.GetStatusResponse, erro
 	if known := r.Tasks.GetQueued() + r.Tasks.GetRunning(); unfinished > known {
 		r.Tasks.Waiting = unfinished - known
 	}
+	r.Node.Busy = new(unfinished > 0 || r.Tasks.GetRunning() > 0 || r.Workers.GetBusy() > 0)
+	r.Node.Drivers, r.Node.Attempts = uint32(countDrivers(ls.loop)), ls.activity.returnedCount()
 	return r, nil
 }
 

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -95,7 +97,9 @@ func (rp *activityReporter) addQueued(c *scheduler.Class, add func(stateapi.Wait
 	reason, detail := rp.explainer.whyQueued(t)
 	x := rp.waitingLike(t, c.Queued(), reason, detail)
 	x.Group.Resources = rp.amounts(c.Spec().Shape)
-	x.IsDemand = t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil && reason != mobulav1.WaitReason_WAIT_REASON_WORKER
+	if t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil && reason != mobulav1.WaitReason_WAIT_REASON_WORKER {
+		x.Demand = restrictionsOf(t.tmpl.options)
+	}
 	if reason == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
 		x.Constraint = c.Spec().UnmetConstraint
 		if rp.cfg.Network != nil && !c.Spec().LocalOnly && t.tmpl.class != nil {
@@ -103,6 +107,19 @@ func (rp *activityReporter) addQueued(c *scheduler.Class, add func(stateapi.Wait
 		}
 	}
 	add(x)
+}
+
+// restrictionsOf returns a demand that says on which nodes tasks with these options may run.
+func restrictionsOf(o *mobulav1.Options) *mobulav1.Demand {
+	strategy := o.GetSchedulingStrategy()
+	d := &mobulav1.Demand{LabelSelector: maps.Clone(o.GetLabelSelector()), FallbackStrategy: slices.Clone(o.GetFallbackStrategy())}
+	if hard := strategy.GetNodeLabels().GetHard(); len(hard) > 0 {
+		d.LabelSelector = maps.Clone(hard)
+	}
+	if !strategy.GetNodeAffinity().GetSoft() {
+		d.NodeId = bytes.Clone(strategy.GetNodeAffinity().GetNodeId())
+	}
+	return d
 }
 
 // amounts returns the resources of a shape by name.
@@ -209,5 +226,26 @@ func (rp *activityReporter) addPendingGroup(p *placementGroup, add func(stateapi
 	if total, err := rp.groups.totalShape(p.info.GetBundles()); err == nil { // The bundles were validated when the group was created.
 		g.Resources = rp.amounts(total)
 	}
-	add(stateapi.Waiting{Group: g, IsDemand: true})
+	add(stateapi.Waiting{Group: g, Demand: p.unplacedBundles()})
+}
+
+// unplacedBundles returns a demand with the bundles that have no node, and the condition that excludes the nodes of the other bundles.
+func (p *placementGroup) unplacedBundles() *mobulav1.Demand {
+	d := &mobulav1.Demand{Strategy: p.info.GetStrategy()}
+	var taken []string
+	for i, b := range p.info.GetBundles() {
+		switch last := len(d.Bundles) - 1; {
+		case p.multiNode != nil && p.multiNode.nodes[i] != (id.Node{}):
+			taken = append(taken, p.multiNode.nodes[i].String())
+		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()):
+			d.Bundles[last].Count++
+		default:
+			d.Bundles = append(d.Bundles, &mobulav1.Demand{Resources: maps.Clone(b.GetResources()), Count: 1})
+		}
+	}
+	if len(taken) > 0 && len(d.Bundles) > 0 {
+		slices.Sort(taken)
+		d.LabelSelector = map[string]string{"mobula.dev/node-id": "!in(" + strings.Join(slices.Compact(taken), ",") + ")"}
+	}
+	return d
 }

@@ -118,7 +118,9 @@ func (n *Node) completeNodes(ctx context.Context, rows []*mobulav1.NodeInfo, clo
 		if err != nil {
 			return err
 		}
-		row.Resources, row.Store, row.Queued = resp.GetNode().GetResources(), resp.GetNode().GetStore(), resp.GetNode().GetQueued()
+		own := cmp.Or(resp.GetNode(), new(mobulav1.NodeInfo))
+		row.Resources, row.Store, row.Queued = own.Resources, own.Store, own.Queued
+		row.Busy, row.Drivers, row.Attempts = own.Busy, own.Drivers, own.Attempts
 		if clocks {
 			row.ClockAheadNs, err = p.clockAhead(ctx)
 		}

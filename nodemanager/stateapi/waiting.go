@@ -7,6 +7,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/autoscaling"
 	"github.com/mobula-dev/mobula/internal/labels"
 	"github.com/mobula-dev/mobula/nodemanager/activity"
 )
@@ -14,8 +15,8 @@ import (
 // Waiting is a group of tasks that wait on one node.
 type Waiting struct {
 	Group *mobulav1.WaitingGroup
-	// IsDemand means that the tasks wait for resources that another node could offer.
-	IsDemand bool
+	// Demand is set if the tasks wait for resources that another node could offer. It has only the fields that restrict where they run.
+	Demand *mobulav1.Demand
 	// Constraint describes a condition on the node that this node does not meet. It is empty if there is none.
 	Constraint string
 	// Needs is set if the reason INFEASIBLE holds only for this node. It says what another node must have to run the tasks.
@@ -27,6 +28,9 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 	n, job, err := s.attachedWithJob(r.GetJobId())
 	if err != nil {
 		return nil, err
+	}
+	if r.GetAutoscalerOnly() {
+		return &mobulav1.GetWaitingResponse{UnixNs: time.Now().UnixNano(), Autoscaler: n.autoscalerStatus(ctx)}, nil
 	}
 	waiting, deadlocks, err := n.Activity.Waiting(ctx, job)
 	if err != nil {
@@ -40,11 +44,10 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 		}
 		g := w.Group
 		own.Groups = append(own.Groups, g)
-		if w.IsDemand {
-			own.Demands = append(own.Demands, &mobulav1.Demand{
-				Resources: g.GetResources(), Count: g.GetCount(), SinceUnixNs: g.GetSinceUnixNs(), Constraint: w.Constraint,
-				Infeasible: g.GetReason() == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE,
-			})
+		if d := w.Demand; d != nil {
+			d.Resources, d.Count, d.SinceUnixNs, d.Constraint = g.GetResources(), g.GetCount(), g.GetSinceUnixNs(), w.Constraint
+			d.Infeasible = g.GetReason() == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE
+			own.Demands = append(own.Demands, d)
 		}
 	}
 	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetWaitingResponse, error) {
@@ -52,7 +55,25 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 	})
 	resp := activity.MergeWaiting(shares)
 	resp.UnixNs, resp.Coverage = time.Now().UnixNano(), coverage
+	if r.GetScope() == scopeCluster && job == nil {
+		resp.Autoscaler = n.autoscalerStatus(ctx)
+	}
 	return resp, nil
+}
+
+// autoscalerStatus returns the recent report of the cluster's autoscaler, or nil. The rest of an answer must not depend on the control plane,
+// so the read is stale, and a failure only leaves the report out.
+func (n *Node) autoscalerStatus(ctx context.Context) *mobulav1.AutoscalerStatus {
+	if !n.Peers.inCluster() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.Peers.timeout/4)
+	defer cancel()
+	s, _, err := autoscaling.ReadStatus(ctx, n.ControlPlane, mobulav1.Consistency_CONSISTENCY_STALE)
+	if err != nil {
+		return nil
+	}
+	return s
 }
 
 // workingNodes asks the control plane for the nodes that take new work.

@@ -23,6 +23,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Whether an autoscaler works.
+type AutoscalerStatus_State int32
+
+const (
+	// Not set.
+	AutoscalerStatus_STATE_UNSPECIFIED AutoscalerStatus_State = 0
+	// It has reported within the last 30 seconds.
+	AutoscalerStatus_STATE_RUNNING AutoscalerStatus_State = 1
+	// It was stopped.
+	AutoscalerStatus_STATE_STOPPED AutoscalerStatus_State = 2
+	// It has not reported for 30 seconds, and has not said that it stops.
+	AutoscalerStatus_STATE_SILENT AutoscalerStatus_State = 3
+)
+
+// Enum value maps for AutoscalerStatus_State.
+var (
+	AutoscalerStatus_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_RUNNING",
+		2: "STATE_STOPPED",
+		3: "STATE_SILENT",
+	}
+	AutoscalerStatus_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_RUNNING":     1,
+		"STATE_STOPPED":     2,
+		"STATE_SILENT":      3,
+	}
+)
+
+func (x AutoscalerStatus_State) Enum() *AutoscalerStatus_State {
+	p := new(AutoscalerStatus_State)
+	*p = x
+	return p
+}
+
+func (x AutoscalerStatus_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AutoscalerStatus_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_activity_proto_enumTypes[0].Descriptor()
+}
+
+func (AutoscalerStatus_State) Type() protoreflect.EnumType {
+	return &file_mobula_v1_activity_proto_enumTypes[0]
+}
+
+func (x AutoscalerStatus_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AutoscalerStatus_State.Descriptor instead.
+func (AutoscalerStatus_State) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{10, 0}
+}
+
 // GetProgressRequest asks for the progress of jobs.
 type GetProgressRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -677,9 +734,11 @@ type GetWaitingRequest struct {
 	// Whose tasks.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only this job, 16 bytes; empty for all.
-	JobId         []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Whether only the autoscaler's report is wanted. No other node is asked for it.
+	AutoscalerOnly bool `protobuf:"varint,3,opt,name=autoscaler_only,json=autoscalerOnly,proto3" json:"autoscaler_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetWaitingRequest) Reset() {
@@ -726,6 +785,13 @@ func (x *GetWaitingRequest) GetJobId() []byte {
 	return nil
 }
 
+func (x *GetWaitingRequest) GetAutoscalerOnly() bool {
+	if x != nil {
+		return x.AutoscalerOnly
+	}
+	return false
+}
+
 // GetWaitingResponse says what waits, and why.
 type GetWaitingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -740,7 +806,10 @@ type GetWaitingResponse struct {
 	// The time of the answer, Unix time in nanoseconds.
 	UnixNs int64 `protobuf:"varint,5,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
 	// Set for SCOPE_CLUSTER.
-	Coverage      *Coverage `protobuf:"bytes,6,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	Coverage *Coverage `protobuf:"bytes,6,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	// The latest report of the cluster's autoscaler, for autoscaler_only, and for SCOPE_CLUSTER without job_id. It is not set if no
+	// autoscaler has reported for an hour.
+	Autoscaler    *AutoscalerStatus `protobuf:"bytes,7,opt,name=autoscaler,proto3" json:"autoscaler,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -813,6 +882,13 @@ func (x *GetWaitingResponse) GetUnixNs() int64 {
 func (x *GetWaitingResponse) GetCoverage() *Coverage {
 	if x != nil {
 		return x.Coverage
+	}
+	return nil
+}
+
+func (x *GetWaitingResponse) GetAutoscaler() *AutoscalerStatus {
+	if x != nil {
+		return x.Autoscaler
 	}
 	return nil
 }
@@ -956,7 +1032,17 @@ type Demand struct {
 	// Whether no live node could run them, even if it were idle.
 	Infeasible bool `protobuf:"varint,4,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
 	// The condition on the node that is not met, in words, such as a label; empty if there is none.
-	Constraint    string `protobuf:"bytes,5,opt,name=constraint,proto3" json:"constraint,omitempty"`
+	Constraint string `protobuf:"bytes,5,opt,name=constraint,proto3" json:"constraint,omitempty"`
+	// The conditions on the labels of a node, as in Options.
+	LabelSelector map[string]string `protobuf:"bytes,6,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The alternatives to label_selector, as in Options.
+	FallbackStrategy []string `protobuf:"bytes,7,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
+	// The only node that may run the work, 16 bytes; empty if there is no such restriction.
+	NodeId []byte `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The strategy of placement groups; not set for tasks and actors.
+	Strategy PlacementGroupStrategy `protobuf:"varint,9,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
+	// The bundles of each placement group that have no node yet. Only their resources and count are set.
+	Bundles       []*Demand `protobuf:"bytes,10,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1026,6 +1112,405 @@ func (x *Demand) GetConstraint() string {
 	return ""
 }
 
+func (x *Demand) GetLabelSelector() map[string]string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return nil
+}
+
+func (x *Demand) GetFallbackStrategy() []string {
+	if x != nil {
+		return x.FallbackStrategy
+	}
+	return nil
+}
+
+func (x *Demand) GetNodeId() []byte {
+	if x != nil {
+		return x.NodeId
+	}
+	return nil
+}
+
+func (x *Demand) GetStrategy() PlacementGroupStrategy {
+	if x != nil {
+		return x.Strategy
+	}
+	return PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_UNSPECIFIED
+}
+
+func (x *Demand) GetBundles() []*Demand {
+	if x != nil {
+		return x.Bundles
+	}
+	return nil
+}
+
+// AutoscalerStatus says what the autoscaler of a cluster is doing, and why.
+type AutoscalerStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the autoscaler across its restarts.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// How it gets nodes: "local", "command" or "kuberay".
+	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	// Its state. Unless it is running, the fields below describe the past.
+	State AutoscalerStatus_State `protobuf:"varint,3,opt,name=state,proto3,enum=mobula.v1.AutoscalerStatus_State" json:"state,omitempty"`
+	// When it reported, Unix time in nanoseconds.
+	UpdatedUnixNs int64 `protobuf:"varint,4,opt,name=updated_unix_ns,json=updatedUnixNs,proto3" json:"updated_unix_ns,omitempty"`
+	// Its node groups.
+	Groups []*NodeGroupStatus `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
+	// What it does about the waiting work and the requested resources; at most 50, those that it cannot meet first.
+	Demands []*DemandOutlook `protobuf:"bytes,6,rep,name=demands,proto3" json:"demands,omitempty"`
+	// What keeps it from working as configured, in words; at most 20.
+	Problems []string `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Its latest actions, newest first; at most 20.
+	Actions       []*AutoscalerAction `protobuf:"bytes,8,rep,name=actions,proto3" json:"actions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutoscalerStatus) Reset() {
+	*x = AutoscalerStatus{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutoscalerStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutoscalerStatus) ProtoMessage() {}
+
+func (x *AutoscalerStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutoscalerStatus.ProtoReflect.Descriptor instead.
+func (*AutoscalerStatus) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *AutoscalerStatus) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AutoscalerStatus) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *AutoscalerStatus) GetState() AutoscalerStatus_State {
+	if x != nil {
+		return x.State
+	}
+	return AutoscalerStatus_STATE_UNSPECIFIED
+}
+
+func (x *AutoscalerStatus) GetUpdatedUnixNs() int64 {
+	if x != nil {
+		return x.UpdatedUnixNs
+	}
+	return 0
+}
+
+func (x *AutoscalerStatus) GetGroups() []*NodeGroupStatus {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *AutoscalerStatus) GetDemands() []*DemandOutlook {
+	if x != nil {
+		return x.Demands
+	}
+	return nil
+}
+
+func (x *AutoscalerStatus) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *AutoscalerStatus) GetActions() []*AutoscalerAction {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
+// NodeGroupStatus counts the nodes of one kind that an autoscaler manages.
+type NodeGroupStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The least number of nodes.
+	Min uint32 `protobuf:"varint,2,opt,name=min,proto3" json:"min,omitempty"`
+	// The greatest number of nodes.
+	Max uint32 `protobuf:"varint,3,opt,name=max,proto3" json:"max,omitempty"`
+	// The nodes that take work.
+	Running uint32 `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
+	// The running nodes that are idle.
+	Idle uint32 `protobuf:"varint,5,opt,name=idle,proto3" json:"idle,omitempty"`
+	// The nodes that were launched and have not joined.
+	Starting uint32 `protobuf:"varint,6,opt,name=starting,proto3" json:"starting,omitempty"`
+	// The nodes that are being drained or terminated.
+	Leaving uint32 `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// What each node has, in words.
+	Resources     string `protobuf:"bytes,8,opt,name=resources,proto3" json:"resources,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeGroupStatus) Reset() {
+	*x = NodeGroupStatus{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeGroupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeGroupStatus) ProtoMessage() {}
+
+func (x *NodeGroupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeGroupStatus.ProtoReflect.Descriptor instead.
+func (*NodeGroupStatus) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *NodeGroupStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NodeGroupStatus) GetMin() uint32 {
+	if x != nil {
+		return x.Min
+	}
+	return 0
+}
+
+func (x *NodeGroupStatus) GetMax() uint32 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+func (x *NodeGroupStatus) GetRunning() uint32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *NodeGroupStatus) GetIdle() uint32 {
+	if x != nil {
+		return x.Idle
+	}
+	return 0
+}
+
+func (x *NodeGroupStatus) GetStarting() uint32 {
+	if x != nil {
+		return x.Starting
+	}
+	return 0
+}
+
+func (x *NodeGroupStatus) GetLeaving() uint32 {
+	if x != nil {
+		return x.Leaving
+	}
+	return 0
+}
+
+func (x *NodeGroupStatus) GetResources() string {
+	if x != nil {
+		return x.Resources
+	}
+	return ""
+}
+
+// DemandOutlook says what an autoscaler does about one Demand.
+type DemandOutlook struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The demand in words, such as "3 x {CPU 1, GPU 1}".
+	Demand string `protobuf:"bytes,1,opt,name=demand,proto3" json:"demand,omitempty"`
+	// What will happen to it, in words.
+	Outlook string `protobuf:"bytes,2,opt,name=outlook,proto3" json:"outlook,omitempty"`
+	// Whether a user must act: no group can meet the demand, or the groups that can are at their maximum.
+	Blocked bool `protobuf:"varint,3,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// The resources of the Demand. They are not set for requested resources.
+	Resources map[string]int64 `protobuf:"bytes,4,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Whether the demand is that of placement groups.
+	PlacementGroup bool `protobuf:"varint,5,opt,name=placement_group,json=placementGroup,proto3" json:"placement_group,omitempty"`
+	// Whether the demand is a part of the request for resources.
+	Requested     bool `protobuf:"varint,6,opt,name=requested,proto3" json:"requested,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DemandOutlook) Reset() {
+	*x = DemandOutlook{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DemandOutlook) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DemandOutlook) ProtoMessage() {}
+
+func (x *DemandOutlook) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DemandOutlook.ProtoReflect.Descriptor instead.
+func (*DemandOutlook) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DemandOutlook) GetDemand() string {
+	if x != nil {
+		return x.Demand
+	}
+	return ""
+}
+
+func (x *DemandOutlook) GetOutlook() string {
+	if x != nil {
+		return x.Outlook
+	}
+	return ""
+}
+
+func (x *DemandOutlook) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
+func (x *DemandOutlook) GetResources() map[string]int64 {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+func (x *DemandOutlook) GetPlacementGroup() bool {
+	if x != nil {
+		return x.PlacementGroup
+	}
+	return false
+}
+
+func (x *DemandOutlook) GetRequested() bool {
+	if x != nil {
+		return x.Requested
+	}
+	return false
+}
+
+// AutoscalerAction is something that an autoscaler has done.
+type AutoscalerAction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When, Unix time in nanoseconds.
+	UnixNs int64 `protobuf:"varint,1,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
+	// What and why, in words.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutoscalerAction) Reset() {
+	*x = AutoscalerAction{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutoscalerAction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutoscalerAction) ProtoMessage() {}
+
+func (x *AutoscalerAction) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutoscalerAction.ProtoReflect.Descriptor instead.
+func (*AutoscalerAction) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *AutoscalerAction) GetUnixNs() int64 {
+	if x != nil {
+		return x.UnixNs
+	}
+	return 0
+}
+
+func (x *AutoscalerAction) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 // Deadlock is a cycle of tasks that wait for each other.
 type Deadlock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1039,7 +1524,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[10]
+	mi := &file_mobula_v1_activity_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1536,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[10]
+	mi := &file_mobula_v1_activity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1549,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{10}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Deadlock) GetJobId() []byte {
@@ -1092,7 +1577,7 @@ type GetWaitGraphRequest struct {
 
 func (x *GetWaitGraphRequest) Reset() {
 	*x = GetWaitGraphRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	mi := &file_mobula_v1_activity_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1589,7 @@ func (x *GetWaitGraphRequest) String() string {
 func (*GetWaitGraphRequest) ProtoMessage() {}
 
 func (x *GetWaitGraphRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	mi := &file_mobula_v1_activity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1602,7 @@ func (x *GetWaitGraphRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitGraphRequest.ProtoReflect.Descriptor instead.
 func (*GetWaitGraphRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetWaitGraphRequest) GetTaskIds() [][]byte {
@@ -1138,7 +1623,7 @@ type GetWaitGraphResponse struct {
 
 func (x *GetWaitGraphResponse) Reset() {
 	*x = GetWaitGraphResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	mi := &file_mobula_v1_activity_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1635,7 @@ func (x *GetWaitGraphResponse) String() string {
 func (*GetWaitGraphResponse) ProtoMessage() {}
 
 func (x *GetWaitGraphResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	mi := &file_mobula_v1_activity_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1648,7 @@ func (x *GetWaitGraphResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitGraphResponse.ProtoReflect.Descriptor instead.
 func (*GetWaitGraphResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetWaitGraphResponse) GetTasks() []*WaitingTask {
@@ -1190,7 +1675,7 @@ type WaitingTask struct {
 
 func (x *WaitingTask) Reset() {
 	*x = WaitingTask{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	mi := &file_mobula_v1_activity_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1687,7 @@ func (x *WaitingTask) String() string {
 func (*WaitingTask) ProtoMessage() {}
 
 func (x *WaitingTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	mi := &file_mobula_v1_activity_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1700,7 @@ func (x *WaitingTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
 func (*WaitingTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WaitingTask) GetTaskId() []byte {
@@ -1259,7 +1744,7 @@ type WaitCondition struct {
 
 func (x *WaitCondition) Reset() {
 	*x = WaitCondition{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	mi := &file_mobula_v1_activity_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1756,7 @@ func (x *WaitCondition) String() string {
 func (*WaitCondition) ProtoMessage() {}
 
 func (x *WaitCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	mi := &file_mobula_v1_activity_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1769,7 @@ func (x *WaitCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitCondition.ProtoReflect.Descriptor instead.
 func (*WaitCondition) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WaitCondition) GetTaskIds() [][]byte {
@@ -1320,7 +1805,7 @@ type GetTaskStreamRequest struct {
 
 func (x *GetTaskStreamRequest) Reset() {
 	*x = GetTaskStreamRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[15]
+	mi := &file_mobula_v1_activity_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1817,7 @@ func (x *GetTaskStreamRequest) String() string {
 func (*GetTaskStreamRequest) ProtoMessage() {}
 
 func (x *GetTaskStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[15]
+	mi := &file_mobula_v1_activity_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1830,7 @@ func (x *GetTaskStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskStreamRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskStreamRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetTaskStreamRequest) GetScope() Scope {
@@ -1402,7 +1887,7 @@ type GetTaskStreamResponse struct {
 
 func (x *GetTaskStreamResponse) Reset() {
 	*x = GetTaskStreamResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[16]
+	mi := &file_mobula_v1_activity_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1899,7 @@ func (x *GetTaskStreamResponse) String() string {
 func (*GetTaskStreamResponse) ProtoMessage() {}
 
 func (x *GetTaskStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[16]
+	mi := &file_mobula_v1_activity_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1912,7 @@ func (x *GetTaskStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskStreamResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskStreamResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetTaskStreamResponse) GetLanes() []*TaskLane {
@@ -1484,7 +1969,7 @@ type TaskLane struct {
 
 func (x *TaskLane) Reset() {
 	*x = TaskLane{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[17]
+	mi := &file_mobula_v1_activity_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1981,7 @@ func (x *TaskLane) String() string {
 func (*TaskLane) ProtoMessage() {}
 
 func (x *TaskLane) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[17]
+	mi := &file_mobula_v1_activity_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1994,7 @@ func (x *TaskLane) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskLane.ProtoReflect.Descriptor instead.
 func (*TaskLane) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskLane) GetNodeId() []byte {
@@ -1572,7 +2057,7 @@ type TaskSpan struct {
 
 func (x *TaskSpan) Reset() {
 	*x = TaskSpan{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[18]
+	mi := &file_mobula_v1_activity_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +2069,7 @@ func (x *TaskSpan) String() string {
 func (*TaskSpan) ProtoMessage() {}
 
 func (x *TaskSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[18]
+	mi := &file_mobula_v1_activity_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +2082,7 @@ func (x *TaskSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpan.ProtoReflect.Descriptor instead.
 func (*TaskSpan) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskSpan) GetBegunUnixNs() int64 {
@@ -1669,7 +2154,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[19]
+	mi := &file_mobula_v1_activity_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +2166,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[19]
+	mi := &file_mobula_v1_activity_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +2179,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetTaskRequest) GetScope() Scope {
@@ -1738,7 +2223,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[20]
+	mi := &file_mobula_v1_activity_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +2235,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[20]
+	mi := &file_mobula_v1_activity_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +2248,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetTaskResponse) GetTask() *TaskInfo {
@@ -1850,7 +2335,7 @@ type TaskAttempt struct {
 
 func (x *TaskAttempt) Reset() {
 	*x = TaskAttempt{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[21]
+	mi := &file_mobula_v1_activity_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2347,7 @@ func (x *TaskAttempt) String() string {
 func (*TaskAttempt) ProtoMessage() {}
 
 func (x *TaskAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[21]
+	mi := &file_mobula_v1_activity_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2360,7 @@ func (x *TaskAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskAttempt.ProtoReflect.Descriptor instead.
 func (*TaskAttempt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TaskAttempt) GetNodeId() []byte {
@@ -1939,7 +2424,7 @@ type TaskArgument struct {
 
 func (x *TaskArgument) Reset() {
 	*x = TaskArgument{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[22]
+	mi := &file_mobula_v1_activity_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +2436,7 @@ func (x *TaskArgument) String() string {
 func (*TaskArgument) ProtoMessage() {}
 
 func (x *TaskArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[22]
+	mi := &file_mobula_v1_activity_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +2449,7 @@ func (x *TaskArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskArgument.ProtoReflect.Descriptor instead.
 func (*TaskArgument) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TaskArgument) GetObjectId() []byte {
@@ -2019,7 +2504,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[23]
+	mi := &file_mobula_v1_activity_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2516,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[23]
+	mi := &file_mobula_v1_activity_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2529,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetUsageRequest) GetScope() Scope {
@@ -2088,7 +2573,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[24]
+	mi := &file_mobula_v1_activity_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2585,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[24]
+	mi := &file_mobula_v1_activity_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2598,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetUsageResponse) GetNodes() []*NodeUsage {
@@ -2176,7 +2661,7 @@ type NodeUsage struct {
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[25]
+	mi := &file_mobula_v1_activity_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2188,7 +2673,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[25]
+	mi := &file_mobula_v1_activity_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2201,7 +2686,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NodeUsage) GetNodeId() []byte {
@@ -2347,7 +2832,7 @@ type WorkerUsage struct {
 
 func (x *WorkerUsage) Reset() {
 	*x = WorkerUsage{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[26]
+	mi := &file_mobula_v1_activity_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2844,7 @@ func (x *WorkerUsage) String() string {
 func (*WorkerUsage) ProtoMessage() {}
 
 func (x *WorkerUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[26]
+	mi := &file_mobula_v1_activity_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2857,7 @@ func (x *WorkerUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerUsage.ProtoReflect.Descriptor instead.
 func (*WorkerUsage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WorkerUsage) GetWorkerId() []byte {
@@ -2407,7 +2892,7 @@ var File_mobula_v1_activity_proto protoreflect.FileDescriptor
 
 const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\n" +
-	"\x18mobula/v1/activity.proto\x12\tmobula.v1\x1a\x15mobula/v1/state.proto\x1a\x14mobula/v1/task.proto\x1a\x15mobula/v1/value.proto\"S\n" +
+	"\x18mobula/v1/activity.proto\x12\tmobula.v1\x1a\x17mobula/v1/session.proto\x1a\x15mobula/v1/state.proto\x1a\x14mobula/v1/task.proto\x1a\x15mobula/v1/value.proto\"S\n" +
 	"\x12GetProgressRequest\x12&\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\"\xae\x01\n" +
@@ -2474,17 +2959,21 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\flast_unix_ns\x18\a \x01(\x03R\n" +
 	"lastUnixNs\x12+\n" +
 	"\x05error\x18\b \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12\x17\n" +
-	"\anode_id\x18\t \x01(\fR\x06nodeId\"R\n" +
+	"\anode_id\x18\t \x01(\fR\x06nodeId\"{\n" +
 	"\x11GetWaitingRequest\x12&\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x15\n" +
-	"\x06job_id\x18\x02 \x01(\fR\x05jobId\"\x94\x02\n" +
+	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12'\n" +
+	"\x0fautoscaler_only\x18\x03 \x01(\bR\x0eautoscalerOnly\"\xd1\x02\n" +
 	"\x12GetWaitingResponse\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.mobula.v1.WaitingGroupR\x06groups\x12#\n" +
 	"\rtasks_omitted\x18\x02 \x01(\x04R\ftasksOmitted\x12+\n" +
 	"\ademands\x18\x03 \x03(\v2\x11.mobula.v1.DemandR\ademands\x121\n" +
 	"\tdeadlocks\x18\x04 \x03(\v2\x13.mobula.v1.DeadlockR\tdeadlocks\x12\x17\n" +
 	"\aunix_ns\x18\x05 \x01(\x03R\x06unixNs\x12/\n" +
-	"\bcoverage\x18\x06 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xa5\x03\n" +
+	"\bcoverage\x18\x06 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12;\n" +
+	"\n" +
+	"autoscaler\x18\a \x01(\v2\x1b.mobula.v1.AutoscalerStatusR\n" +
+	"autoscaler\"\xa5\x03\n" +
 	"\fWaitingGroup\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12+\n" +
@@ -2499,7 +2988,7 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	" \x01(\fR\x06nodeId\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x80\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc1\x04\n" +
 	"\x06Demand\x12>\n" +
 	"\tresources\x18\x01 \x03(\v2 .mobula.v1.Demand.ResourcesEntryR\tresources\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\"\n" +
@@ -2509,10 +2998,55 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"infeasible\x12\x1e\n" +
 	"\n" +
 	"constraint\x18\x05 \x01(\tR\n" +
-	"constraint\x1a<\n" +
+	"constraint\x12K\n" +
+	"\x0elabel_selector\x18\x06 \x03(\v2$.mobula.v1.Demand.LabelSelectorEntryR\rlabelSelector\x12+\n" +
+	"\x11fallback_strategy\x18\a \x03(\tR\x10fallbackStrategy\x12\x17\n" +
+	"\anode_id\x18\b \x01(\fR\x06nodeId\x12=\n" +
+	"\bstrategy\x18\t \x01(\x0e2!.mobula.v1.PlacementGroupStrategyR\bstrategy\x12+\n" +
+	"\abundles\x18\n" +
+	" \x03(\v2\x11.mobula.v1.DemandR\abundles\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"S\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
+	"\x12LabelSelectorEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb2\x03\n" +
+	"\x10AutoscalerStatus\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\x127\n" +
+	"\x05state\x18\x03 \x01(\x0e2!.mobula.v1.AutoscalerStatus.StateR\x05state\x12&\n" +
+	"\x0fupdated_unix_ns\x18\x04 \x01(\x03R\rupdatedUnixNs\x122\n" +
+	"\x06groups\x18\x05 \x03(\v2\x1a.mobula.v1.NodeGroupStatusR\x06groups\x122\n" +
+	"\ademands\x18\x06 \x03(\v2\x18.mobula.v1.DemandOutlookR\ademands\x12\x1a\n" +
+	"\bproblems\x18\a \x03(\tR\bproblems\x125\n" +
+	"\aactions\x18\b \x03(\v2\x1b.mobula.v1.AutoscalerActionR\aactions\"V\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTATE_RUNNING\x10\x01\x12\x11\n" +
+	"\rSTATE_STOPPED\x10\x02\x12\x10\n" +
+	"\fSTATE_SILENT\x10\x03\"\xcb\x01\n" +
+	"\x0fNodeGroupStatus\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03min\x18\x02 \x01(\rR\x03min\x12\x10\n" +
+	"\x03max\x18\x03 \x01(\rR\x03max\x12\x18\n" +
+	"\arunning\x18\x04 \x01(\rR\arunning\x12\x12\n" +
+	"\x04idle\x18\x05 \x01(\rR\x04idle\x12\x1a\n" +
+	"\bstarting\x18\x06 \x01(\rR\bstarting\x12\x18\n" +
+	"\aleaving\x18\a \x01(\rR\aleaving\x12\x1c\n" +
+	"\tresources\x18\b \x01(\tR\tresources\"\xa7\x02\n" +
+	"\rDemandOutlook\x12\x16\n" +
+	"\x06demand\x18\x01 \x01(\tR\x06demand\x12\x18\n" +
+	"\aoutlook\x18\x02 \x01(\tR\aoutlook\x12\x18\n" +
+	"\ablocked\x18\x03 \x01(\bR\ablocked\x12E\n" +
+	"\tresources\x18\x04 \x03(\v2'.mobula.v1.DemandOutlook.ResourcesEntryR\tresources\x12'\n" +
+	"\x0fplacement_group\x18\x05 \x01(\bR\x0eplacementGroup\x12\x1c\n" +
+	"\trequested\x18\x06 \x01(\bR\trequested\x1a<\n" +
+	"\x0eResourcesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"?\n" +
+	"\x10AutoscalerAction\x12\x17\n" +
+	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"S\n" +
 	"\bDeadlock\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x120\n" +
 	"\x05cycle\x18\x02 \x03(\v2\x1a.mobula.v1.ExplanationStepR\x05cycle\"0\n" +
@@ -2644,104 +3178,122 @@ func file_mobula_v1_activity_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_activity_proto_rawDescData
 }
 
-var file_mobula_v1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_mobula_v1_activity_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_mobula_v1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_mobula_v1_activity_proto_goTypes = []any{
-	(*GetProgressRequest)(nil),    // 0: mobula.v1.GetProgressRequest
-	(*GetProgressResponse)(nil),   // 1: mobula.v1.GetProgressResponse
-	(*JobProgress)(nil),           // 2: mobula.v1.JobProgress
-	(*FunctionProgress)(nil),      // 3: mobula.v1.FunctionProgress
-	(*FunctionEdge)(nil),          // 4: mobula.v1.FunctionEdge
-	(*FailureGroup)(nil),          // 5: mobula.v1.FailureGroup
-	(*GetWaitingRequest)(nil),     // 6: mobula.v1.GetWaitingRequest
-	(*GetWaitingResponse)(nil),    // 7: mobula.v1.GetWaitingResponse
-	(*WaitingGroup)(nil),          // 8: mobula.v1.WaitingGroup
-	(*Demand)(nil),                // 9: mobula.v1.Demand
-	(*Deadlock)(nil),              // 10: mobula.v1.Deadlock
-	(*GetWaitGraphRequest)(nil),   // 11: mobula.v1.GetWaitGraphRequest
-	(*GetWaitGraphResponse)(nil),  // 12: mobula.v1.GetWaitGraphResponse
-	(*WaitingTask)(nil),           // 13: mobula.v1.WaitingTask
-	(*WaitCondition)(nil),         // 14: mobula.v1.WaitCondition
-	(*GetTaskStreamRequest)(nil),  // 15: mobula.v1.GetTaskStreamRequest
-	(*GetTaskStreamResponse)(nil), // 16: mobula.v1.GetTaskStreamResponse
-	(*TaskLane)(nil),              // 17: mobula.v1.TaskLane
-	(*TaskSpan)(nil),              // 18: mobula.v1.TaskSpan
-	(*GetTaskRequest)(nil),        // 19: mobula.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),       // 20: mobula.v1.GetTaskResponse
-	(*TaskAttempt)(nil),           // 21: mobula.v1.TaskAttempt
-	(*TaskArgument)(nil),          // 22: mobula.v1.TaskArgument
-	(*GetUsageRequest)(nil),       // 23: mobula.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),      // 24: mobula.v1.GetUsageResponse
-	(*NodeUsage)(nil),             // 25: mobula.v1.NodeUsage
-	(*WorkerUsage)(nil),           // 26: mobula.v1.WorkerUsage
-	nil,                           // 27: mobula.v1.FunctionProgress.FailedByKindEntry
-	nil,                           // 28: mobula.v1.FunctionProgress.RunHistogramEntry
-	nil,                           // 29: mobula.v1.WaitingGroup.ResourcesEntry
-	nil,                           // 30: mobula.v1.Demand.ResourcesEntry
-	(Scope)(0),                    // 31: mobula.v1.Scope
-	(*Coverage)(nil),              // 32: mobula.v1.Coverage
-	(TemplateKind)(0),             // 33: mobula.v1.TemplateKind
-	(*ErrorValue)(nil),            // 34: mobula.v1.ErrorValue
-	(WaitReason)(0),               // 35: mobula.v1.WaitReason
-	(*ExplanationStep)(nil),       // 36: mobula.v1.ExplanationStep
-	(*TaskInfo)(nil),              // 37: mobula.v1.TaskInfo
+	(AutoscalerStatus_State)(0),   // 0: mobula.v1.AutoscalerStatus.State
+	(*GetProgressRequest)(nil),    // 1: mobula.v1.GetProgressRequest
+	(*GetProgressResponse)(nil),   // 2: mobula.v1.GetProgressResponse
+	(*JobProgress)(nil),           // 3: mobula.v1.JobProgress
+	(*FunctionProgress)(nil),      // 4: mobula.v1.FunctionProgress
+	(*FunctionEdge)(nil),          // 5: mobula.v1.FunctionEdge
+	(*FailureGroup)(nil),          // 6: mobula.v1.FailureGroup
+	(*GetWaitingRequest)(nil),     // 7: mobula.v1.GetWaitingRequest
+	(*GetWaitingResponse)(nil),    // 8: mobula.v1.GetWaitingResponse
+	(*WaitingGroup)(nil),          // 9: mobula.v1.WaitingGroup
+	(*Demand)(nil),                // 10: mobula.v1.Demand
+	(*AutoscalerStatus)(nil),      // 11: mobula.v1.AutoscalerStatus
+	(*NodeGroupStatus)(nil),       // 12: mobula.v1.NodeGroupStatus
+	(*DemandOutlook)(nil),         // 13: mobula.v1.DemandOutlook
+	(*AutoscalerAction)(nil),      // 14: mobula.v1.AutoscalerAction
+	(*Deadlock)(nil),              // 15: mobula.v1.Deadlock
+	(*GetWaitGraphRequest)(nil),   // 16: mobula.v1.GetWaitGraphRequest
+	(*GetWaitGraphResponse)(nil),  // 17: mobula.v1.GetWaitGraphResponse
+	(*WaitingTask)(nil),           // 18: mobula.v1.WaitingTask
+	(*WaitCondition)(nil),         // 19: mobula.v1.WaitCondition
+	(*GetTaskStreamRequest)(nil),  // 20: mobula.v1.GetTaskStreamRequest
+	(*GetTaskStreamResponse)(nil), // 21: mobula.v1.GetTaskStreamResponse
+	(*TaskLane)(nil),              // 22: mobula.v1.TaskLane
+	(*TaskSpan)(nil),              // 23: mobula.v1.TaskSpan
+	(*GetTaskRequest)(nil),        // 24: mobula.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),       // 25: mobula.v1.GetTaskResponse
+	(*TaskAttempt)(nil),           // 26: mobula.v1.TaskAttempt
+	(*TaskArgument)(nil),          // 27: mobula.v1.TaskArgument
+	(*GetUsageRequest)(nil),       // 28: mobula.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),      // 29: mobula.v1.GetUsageResponse
+	(*NodeUsage)(nil),             // 30: mobula.v1.NodeUsage
+	(*WorkerUsage)(nil),           // 31: mobula.v1.WorkerUsage
+	nil,                           // 32: mobula.v1.FunctionProgress.FailedByKindEntry
+	nil,                           // 33: mobula.v1.FunctionProgress.RunHistogramEntry
+	nil,                           // 34: mobula.v1.WaitingGroup.ResourcesEntry
+	nil,                           // 35: mobula.v1.Demand.ResourcesEntry
+	nil,                           // 36: mobula.v1.Demand.LabelSelectorEntry
+	nil,                           // 37: mobula.v1.DemandOutlook.ResourcesEntry
+	(Scope)(0),                    // 38: mobula.v1.Scope
+	(*Coverage)(nil),              // 39: mobula.v1.Coverage
+	(TemplateKind)(0),             // 40: mobula.v1.TemplateKind
+	(*ErrorValue)(nil),            // 41: mobula.v1.ErrorValue
+	(WaitReason)(0),               // 42: mobula.v1.WaitReason
+	(PlacementGroupStrategy)(0),   // 43: mobula.v1.PlacementGroupStrategy
+	(*ExplanationStep)(nil),       // 44: mobula.v1.ExplanationStep
+	(*TaskInfo)(nil),              // 45: mobula.v1.TaskInfo
 }
 var file_mobula_v1_activity_proto_depIdxs = []int32{
-	31, // 0: mobula.v1.GetProgressRequest.scope:type_name -> mobula.v1.Scope
-	2,  // 1: mobula.v1.GetProgressResponse.jobs:type_name -> mobula.v1.JobProgress
-	32, // 2: mobula.v1.GetProgressResponse.coverage:type_name -> mobula.v1.Coverage
-	3,  // 3: mobula.v1.JobProgress.total:type_name -> mobula.v1.FunctionProgress
-	3,  // 4: mobula.v1.JobProgress.functions:type_name -> mobula.v1.FunctionProgress
-	4,  // 5: mobula.v1.JobProgress.edges:type_name -> mobula.v1.FunctionEdge
-	5,  // 6: mobula.v1.JobProgress.failures:type_name -> mobula.v1.FailureGroup
-	33, // 7: mobula.v1.FunctionProgress.kind:type_name -> mobula.v1.TemplateKind
-	27, // 8: mobula.v1.FunctionProgress.failed_by_kind:type_name -> mobula.v1.FunctionProgress.FailedByKindEntry
-	28, // 9: mobula.v1.FunctionProgress.run_histogram:type_name -> mobula.v1.FunctionProgress.RunHistogramEntry
-	34, // 10: mobula.v1.FailureGroup.error:type_name -> mobula.v1.ErrorValue
-	31, // 11: mobula.v1.GetWaitingRequest.scope:type_name -> mobula.v1.Scope
-	8,  // 12: mobula.v1.GetWaitingResponse.groups:type_name -> mobula.v1.WaitingGroup
-	9,  // 13: mobula.v1.GetWaitingResponse.demands:type_name -> mobula.v1.Demand
-	10, // 14: mobula.v1.GetWaitingResponse.deadlocks:type_name -> mobula.v1.Deadlock
-	32, // 15: mobula.v1.GetWaitingResponse.coverage:type_name -> mobula.v1.Coverage
-	33, // 16: mobula.v1.WaitingGroup.kind:type_name -> mobula.v1.TemplateKind
-	35, // 17: mobula.v1.WaitingGroup.reason:type_name -> mobula.v1.WaitReason
-	29, // 18: mobula.v1.WaitingGroup.resources:type_name -> mobula.v1.WaitingGroup.ResourcesEntry
-	30, // 19: mobula.v1.Demand.resources:type_name -> mobula.v1.Demand.ResourcesEntry
-	36, // 20: mobula.v1.Deadlock.cycle:type_name -> mobula.v1.ExplanationStep
-	13, // 21: mobula.v1.GetWaitGraphResponse.tasks:type_name -> mobula.v1.WaitingTask
-	14, // 22: mobula.v1.WaitingTask.conditions:type_name -> mobula.v1.WaitCondition
-	36, // 23: mobula.v1.WaitingTask.step:type_name -> mobula.v1.ExplanationStep
-	31, // 24: mobula.v1.GetTaskStreamRequest.scope:type_name -> mobula.v1.Scope
-	17, // 25: mobula.v1.GetTaskStreamResponse.lanes:type_name -> mobula.v1.TaskLane
-	32, // 26: mobula.v1.GetTaskStreamResponse.coverage:type_name -> mobula.v1.Coverage
-	18, // 27: mobula.v1.TaskLane.spans:type_name -> mobula.v1.TaskSpan
-	31, // 28: mobula.v1.GetTaskRequest.scope:type_name -> mobula.v1.Scope
-	37, // 29: mobula.v1.GetTaskResponse.task:type_name -> mobula.v1.TaskInfo
-	34, // 30: mobula.v1.GetTaskResponse.error:type_name -> mobula.v1.ErrorValue
-	21, // 31: mobula.v1.GetTaskResponse.failed_attempts:type_name -> mobula.v1.TaskAttempt
-	22, // 32: mobula.v1.GetTaskResponse.inputs:type_name -> mobula.v1.TaskArgument
-	22, // 33: mobula.v1.GetTaskResponse.consumers:type_name -> mobula.v1.TaskArgument
-	32, // 34: mobula.v1.GetTaskResponse.coverage:type_name -> mobula.v1.Coverage
-	31, // 35: mobula.v1.GetUsageRequest.scope:type_name -> mobula.v1.Scope
-	25, // 36: mobula.v1.GetUsageResponse.nodes:type_name -> mobula.v1.NodeUsage
-	32, // 37: mobula.v1.GetUsageResponse.coverage:type_name -> mobula.v1.Coverage
-	26, // 38: mobula.v1.NodeUsage.workers:type_name -> mobula.v1.WorkerUsage
-	0,  // 39: mobula.v1.ActivityService.GetProgress:input_type -> mobula.v1.GetProgressRequest
-	6,  // 40: mobula.v1.ActivityService.GetWaiting:input_type -> mobula.v1.GetWaitingRequest
-	15, // 41: mobula.v1.ActivityService.GetTaskStream:input_type -> mobula.v1.GetTaskStreamRequest
-	19, // 42: mobula.v1.ActivityService.GetTask:input_type -> mobula.v1.GetTaskRequest
-	23, // 43: mobula.v1.ActivityService.GetUsage:input_type -> mobula.v1.GetUsageRequest
-	11, // 44: mobula.v1.ActivityService.GetWaitGraph:input_type -> mobula.v1.GetWaitGraphRequest
-	1,  // 45: mobula.v1.ActivityService.GetProgress:output_type -> mobula.v1.GetProgressResponse
-	7,  // 46: mobula.v1.ActivityService.GetWaiting:output_type -> mobula.v1.GetWaitingResponse
-	16, // 47: mobula.v1.ActivityService.GetTaskStream:output_type -> mobula.v1.GetTaskStreamResponse
-	20, // 48: mobula.v1.ActivityService.GetTask:output_type -> mobula.v1.GetTaskResponse
-	24, // 49: mobula.v1.ActivityService.GetUsage:output_type -> mobula.v1.GetUsageResponse
-	12, // 50: mobula.v1.ActivityService.GetWaitGraph:output_type -> mobula.v1.GetWaitGraphResponse
-	45, // [45:51] is the sub-list for method output_type
-	39, // [39:45] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	38, // 0: mobula.v1.GetProgressRequest.scope:type_name -> mobula.v1.Scope
+	3,  // 1: mobula.v1.GetProgressResponse.jobs:type_name -> mobula.v1.JobProgress
+	39, // 2: mobula.v1.GetProgressResponse.coverage:type_name -> mobula.v1.Coverage
+	4,  // 3: mobula.v1.JobProgress.total:type_name -> mobula.v1.FunctionProgress
+	4,  // 4: mobula.v1.JobProgress.functions:type_name -> mobula.v1.FunctionProgress
+	5,  // 5: mobula.v1.JobProgress.edges:type_name -> mobula.v1.FunctionEdge
+	6,  // 6: mobula.v1.JobProgress.failures:type_name -> mobula.v1.FailureGroup
+	40, // 7: mobula.v1.FunctionProgress.kind:type_name -> mobula.v1.TemplateKind
+	32, // 8: mobula.v1.FunctionProgress.failed_by_kind:type_name -> mobula.v1.FunctionProgress.FailedByKindEntry
+	33, // 9: mobula.v1.FunctionProgress.run_histogram:type_name -> mobula.v1.FunctionProgress.RunHistogramEntry
+	41, // 10: mobula.v1.FailureGroup.error:type_name -> mobula.v1.ErrorValue
+	38, // 11: mobula.v1.GetWaitingRequest.scope:type_name -> mobula.v1.Scope
+	9,  // 12: mobula.v1.GetWaitingResponse.groups:type_name -> mobula.v1.WaitingGroup
+	10, // 13: mobula.v1.GetWaitingResponse.demands:type_name -> mobula.v1.Demand
+	15, // 14: mobula.v1.GetWaitingResponse.deadlocks:type_name -> mobula.v1.Deadlock
+	39, // 15: mobula.v1.GetWaitingResponse.coverage:type_name -> mobula.v1.Coverage
+	11, // 16: mobula.v1.GetWaitingResponse.autoscaler:type_name -> mobula.v1.AutoscalerStatus
+	40, // 17: mobula.v1.WaitingGroup.kind:type_name -> mobula.v1.TemplateKind
+	42, // 18: mobula.v1.WaitingGroup.reason:type_name -> mobula.v1.WaitReason
+	34, // 19: mobula.v1.WaitingGroup.resources:type_name -> mobula.v1.WaitingGroup.ResourcesEntry
+	35, // 20: mobula.v1.Demand.resources:type_name -> mobula.v1.Demand.ResourcesEntry
+	36, // 21: mobula.v1.Demand.label_selector:type_name -> mobula.v1.Demand.LabelSelectorEntry
+	43, // 22: mobula.v1.Demand.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	10, // 23: mobula.v1.Demand.bundles:type_name -> mobula.v1.Demand
+	0,  // 24: mobula.v1.AutoscalerStatus.state:type_name -> mobula.v1.AutoscalerStatus.State
+	12, // 25: mobula.v1.AutoscalerStatus.groups:type_name -> mobula.v1.NodeGroupStatus
+	13, // 26: mobula.v1.AutoscalerStatus.demands:type_name -> mobula.v1.DemandOutlook
+	14, // 27: mobula.v1.AutoscalerStatus.actions:type_name -> mobula.v1.AutoscalerAction
+	37, // 28: mobula.v1.DemandOutlook.resources:type_name -> mobula.v1.DemandOutlook.ResourcesEntry
+	44, // 29: mobula.v1.Deadlock.cycle:type_name -> mobula.v1.ExplanationStep
+	18, // 30: mobula.v1.GetWaitGraphResponse.tasks:type_name -> mobula.v1.WaitingTask
+	19, // 31: mobula.v1.WaitingTask.conditions:type_name -> mobula.v1.WaitCondition
+	44, // 32: mobula.v1.WaitingTask.step:type_name -> mobula.v1.ExplanationStep
+	38, // 33: mobula.v1.GetTaskStreamRequest.scope:type_name -> mobula.v1.Scope
+	22, // 34: mobula.v1.GetTaskStreamResponse.lanes:type_name -> mobula.v1.TaskLane
+	39, // 35: mobula.v1.GetTaskStreamResponse.coverage:type_name -> mobula.v1.Coverage
+	23, // 36: mobula.v1.TaskLane.spans:type_name -> mobula.v1.TaskSpan
+	38, // 37: mobula.v1.GetTaskRequest.scope:type_name -> mobula.v1.Scope
+	45, // 38: mobula.v1.GetTaskResponse.task:type_name -> mobula.v1.TaskInfo
+	41, // 39: mobula.v1.GetTaskResponse.error:type_name -> mobula.v1.ErrorValue
+	26, // 40: mobula.v1.GetTaskResponse.failed_attempts:type_name -> mobula.v1.TaskAttempt
+	27, // 41: mobula.v1.GetTaskResponse.inputs:type_name -> mobula.v1.TaskArgument
+	27, // 42: mobula.v1.GetTaskResponse.consumers:type_name -> mobula.v1.TaskArgument
+	39, // 43: mobula.v1.GetTaskResponse.coverage:type_name -> mobula.v1.Coverage
+	38, // 44: mobula.v1.GetUsageRequest.scope:type_name -> mobula.v1.Scope
+	30, // 45: mobula.v1.GetUsageResponse.nodes:type_name -> mobula.v1.NodeUsage
+	39, // 46: mobula.v1.GetUsageResponse.coverage:type_name -> mobula.v1.Coverage
+	31, // 47: mobula.v1.NodeUsage.workers:type_name -> mobula.v1.WorkerUsage
+	1,  // 48: mobula.v1.ActivityService.GetProgress:input_type -> mobula.v1.GetProgressRequest
+	7,  // 49: mobula.v1.ActivityService.GetWaiting:input_type -> mobula.v1.GetWaitingRequest
+	20, // 50: mobula.v1.ActivityService.GetTaskStream:input_type -> mobula.v1.GetTaskStreamRequest
+	24, // 51: mobula.v1.ActivityService.GetTask:input_type -> mobula.v1.GetTaskRequest
+	28, // 52: mobula.v1.ActivityService.GetUsage:input_type -> mobula.v1.GetUsageRequest
+	16, // 53: mobula.v1.ActivityService.GetWaitGraph:input_type -> mobula.v1.GetWaitGraphRequest
+	2,  // 54: mobula.v1.ActivityService.GetProgress:output_type -> mobula.v1.GetProgressResponse
+	8,  // 55: mobula.v1.ActivityService.GetWaiting:output_type -> mobula.v1.GetWaitingResponse
+	21, // 56: mobula.v1.ActivityService.GetTaskStream:output_type -> mobula.v1.GetTaskStreamResponse
+	25, // 57: mobula.v1.ActivityService.GetTask:output_type -> mobula.v1.GetTaskResponse
+	29, // 58: mobula.v1.ActivityService.GetUsage:output_type -> mobula.v1.GetUsageResponse
+	17, // 59: mobula.v1.ActivityService.GetWaitGraph:output_type -> mobula.v1.GetWaitGraphResponse
+	54, // [54:60] is the sub-list for method output_type
+	48, // [48:54] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_activity_proto_init() }
@@ -2749,22 +3301,24 @@ func file_mobula_v1_activity_proto_init() {
 	if File_mobula_v1_activity_proto != nil {
 		return
 	}
+	file_mobula_v1_session_proto_init()
 	file_mobula_v1_state_proto_init()
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
-	file_mobula_v1_activity_proto_msgTypes[25].OneofWrappers = []any{}
+	file_mobula_v1_activity_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_activity_proto_rawDesc), len(file_mobula_v1_activity_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   31,
+			NumEnums:      1,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_mobula_v1_activity_proto_goTypes,
 		DependencyIndexes: file_mobula_v1_activity_proto_depIdxs,
+		EnumInfos:         file_mobula_v1_activity_proto_enumTypes,
 		MessageInfos:      file_mobula_v1_activity_proto_msgTypes,
 	}.Build()
 	File_mobula_v1_activity_proto = out.File

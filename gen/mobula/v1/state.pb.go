@@ -1047,7 +1047,14 @@ type NodeInfo struct {
 	// The age of the node's last heartbeat, in nanoseconds; 0 for the node that answers, and if nodes send no heartbeats.
 	HeardNs int64 `protobuf:"varint,5,opt,name=heard_ns,json=heardNs,proto3" json:"heard_ns,omitempty"`
 	// How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
-	ClockAheadNs  int64 `protobuf:"varint,6,opt,name=clock_ahead_ns,json=clockAheadNs,proto3" json:"clock_ahead_ns,omitempty"`
+	ClockAheadNs int64 `protobuf:"varint,6,opt,name=clock_ahead_ns,json=clockAheadNs,proto3" json:"clock_ahead_ns,omitempty"`
+	// Whether it has unfinished tasks or live actors. GetStatus sets this field and the two below, and so does SCOPE_CLUSTER for the other
+	// nodes that answered. Older nodes do not set it.
+	Busy *bool `protobuf:"varint,7,opt,name=busy,proto3,oneof" json:"busy,omitempty"`
+	// The drivers that are connected to it.
+	Drivers uint32 `protobuf:"varint,8,opt,name=drivers,proto3" json:"drivers,omitempty"`
+	// How many attempts its workers have returned. If the number has not changed, no task has finished on the node.
+	Attempts      uint64 `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1120,6 +1127,27 @@ func (x *NodeInfo) GetHeardNs() int64 {
 func (x *NodeInfo) GetClockAheadNs() int64 {
 	if x != nil {
 		return x.ClockAheadNs
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetBusy() bool {
+	if x != nil && x.Busy != nil {
+		return *x.Busy
+	}
+	return false
+}
+
+func (x *NodeInfo) GetDrivers() uint32 {
+	if x != nil {
+		return x.Drivers
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetAttempts() uint64 {
+	if x != nil {
+		return x.Attempts
 	}
 	return 0
 }
@@ -5229,14 +5257,18 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\tR\bspillDir\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\v \x01(\x04R\tsentBytes\x12%\n" +
-	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xf3\x01\n" +
+	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xcb\x02\n" +
 	"\bNodeInfo\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordR\x06record\x124\n" +
 	"\tresources\x18\x02 \x03(\v2\x16.mobula.v1.ResourceUseR\tresources\x12)\n" +
 	"\x05store\x18\x03 \x01(\v2\x13.mobula.v1.StoreUseR\x05store\x12\x16\n" +
 	"\x06queued\x18\x04 \x01(\rR\x06queued\x12\x19\n" +
 	"\bheard_ns\x18\x05 \x01(\x03R\aheardNs\x12$\n" +
-	"\x0eclock_ahead_ns\x18\x06 \x01(\x03R\fclockAheadNs\"X\n" +
+	"\x0eclock_ahead_ns\x18\x06 \x01(\x03R\fclockAheadNs\x12\x17\n" +
+	"\x04busy\x18\a \x01(\bH\x00R\x04busy\x88\x01\x01\x12\x18\n" +
+	"\adrivers\x18\b \x01(\rR\adrivers\x12\x1a\n" +
+	"\battempts\x18\t \x01(\x04R\battemptsB\a\n" +
+	"\x05_busy\"X\n" +
 	"\n" +
 	"TaskCounts\x12\x18\n" +
 	"\awaiting\x18\x01 \x01(\x04R\awaiting\x12\x16\n" +
@@ -5895,6 +5927,7 @@ func file_mobula_v1_state_proto_init() {
 	file_mobula_v1_session_proto_init()
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
+	file_mobula_v1_state_proto_msgTypes[4].OneofWrappers = []any{}
 	file_mobula_v1_state_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

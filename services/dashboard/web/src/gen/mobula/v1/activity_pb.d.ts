@@ -4,11 +4,12 @@
 
 // What the nodes record about work: progress, failures, waiting tasks, the task stream, and the use of the machines.
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 import type { Coverage, CoverageJson, ExplanationStep, ExplanationStepJson, Scope, ScopeJson, TaskInfo, TaskInfoJson, WaitReason, WaitReasonJson } from "./state_pb";
 import type { TemplateKind, TemplateKindJson } from "./task_pb";
 import type { ErrorValue, ErrorValueJson } from "./value_pb";
+import type { PlacementGroupStrategy, PlacementGroupStrategyJson } from "./session_pb";
 
 /**
  * Describes the file mobula/v1/activity.proto.
@@ -818,6 +819,13 @@ export declare type GetWaitingRequest = Message<"mobula.v1.GetWaitingRequest"> &
    * @generated from field: bytes job_id = 2;
    */
   jobId: Uint8Array;
+
+  /**
+   * Whether only the autoscaler's report is wanted. No other node is asked for it.
+   *
+   * @generated from field: bool autoscaler_only = 3;
+   */
+  autoscalerOnly: boolean;
 };
 
 /**
@@ -839,6 +847,13 @@ export declare type GetWaitingRequestJson = {
    * @generated from field: bytes job_id = 2;
    */
   jobId?: string;
+
+  /**
+   * Whether only the autoscaler's report is wanted. No other node is asked for it.
+   *
+   * @generated from field: bool autoscaler_only = 3;
+   */
+  autoscalerOnly?: boolean;
 };
 
 /**
@@ -894,6 +909,14 @@ export declare type GetWaitingResponse = Message<"mobula.v1.GetWaitingResponse">
    * @generated from field: mobula.v1.Coverage coverage = 6;
    */
   coverage?: Coverage | undefined;
+
+  /**
+   * The latest report of the cluster's autoscaler, for autoscaler_only, and for SCOPE_CLUSTER without job_id. It is not set if no
+   * autoscaler has reported for an hour.
+   *
+   * @generated from field: mobula.v1.AutoscalerStatus autoscaler = 7;
+   */
+  autoscaler?: AutoscalerStatus | undefined;
 };
 
 /**
@@ -943,6 +966,14 @@ export declare type GetWaitingResponseJson = {
    * @generated from field: mobula.v1.Coverage coverage = 6;
    */
   coverage?: CoverageJson;
+
+  /**
+   * The latest report of the cluster's autoscaler, for autoscaler_only, and for SCOPE_CLUSTER without job_id. It is not set if no
+   * autoscaler has reported for an hour.
+   *
+   * @generated from field: mobula.v1.AutoscalerStatus autoscaler = 7;
+   */
+  autoscaler?: AutoscalerStatusJson;
 };
 
 /**
@@ -1151,6 +1182,41 @@ export declare type Demand = Message<"mobula.v1.Demand"> & {
    * @generated from field: string constraint = 5;
    */
   constraint: string;
+
+  /**
+   * The conditions on the labels of a node, as in Options.
+   *
+   * @generated from field: map<string, string> label_selector = 6;
+   */
+  labelSelector: { [key: string]: string };
+
+  /**
+   * The alternatives to label_selector, as in Options.
+   *
+   * @generated from field: repeated string fallback_strategy = 7;
+   */
+  fallbackStrategy: string[];
+
+  /**
+   * The only node that may run the work, 16 bytes; empty if there is no such restriction.
+   *
+   * @generated from field: bytes node_id = 8;
+   */
+  nodeId: Uint8Array;
+
+  /**
+   * The strategy of placement groups; not set for tasks and actors.
+   *
+   * @generated from field: mobula.v1.PlacementGroupStrategy strategy = 9;
+   */
+  strategy: PlacementGroupStrategy;
+
+  /**
+   * The bundles of each placement group that have no node yet. Only their resources and count are set.
+   *
+   * @generated from field: repeated mobula.v1.Demand bundles = 10;
+   */
+  bundles: Demand[];
 };
 
 /**
@@ -1193,6 +1259,41 @@ export declare type DemandJson = {
    * @generated from field: string constraint = 5;
    */
   constraint?: string;
+
+  /**
+   * The conditions on the labels of a node, as in Options.
+   *
+   * @generated from field: map<string, string> label_selector = 6;
+   */
+  labelSelector?: { [key: string]: string };
+
+  /**
+   * The alternatives to label_selector, as in Options.
+   *
+   * @generated from field: repeated string fallback_strategy = 7;
+   */
+  fallbackStrategy?: string[];
+
+  /**
+   * The only node that may run the work, 16 bytes; empty if there is no such restriction.
+   *
+   * @generated from field: bytes node_id = 8;
+   */
+  nodeId?: string;
+
+  /**
+   * The strategy of placement groups; not set for tasks and actors.
+   *
+   * @generated from field: mobula.v1.PlacementGroupStrategy strategy = 9;
+   */
+  strategy?: PlacementGroupStrategyJson;
+
+  /**
+   * The bundles of each placement group that have no node yet. Only their resources and count are set.
+   *
+   * @generated from field: repeated mobula.v1.Demand bundles = 10;
+   */
+  bundles?: DemandJson[];
 };
 
 /**
@@ -1200,6 +1301,469 @@ export declare type DemandJson = {
  * Use `create(DemandSchema)` to create a new message.
  */
 export declare const DemandSchema: GenMessage<Demand, {jsonType: DemandJson}>;
+
+/**
+ * AutoscalerStatus says what the autoscaler of a cluster is doing, and why.
+ *
+ * @generated from message mobula.v1.AutoscalerStatus
+ */
+export declare type AutoscalerStatus = Message<"mobula.v1.AutoscalerStatus"> & {
+  /**
+   * Identifies the autoscaler across its restarts.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * How it gets nodes: "local", "command" or "kuberay".
+   *
+   * @generated from field: string provider = 2;
+   */
+  provider: string;
+
+  /**
+   * Its state. Unless it is running, the fields below describe the past.
+   *
+   * @generated from field: mobula.v1.AutoscalerStatus.State state = 3;
+   */
+  state: AutoscalerStatus_State;
+
+  /**
+   * When it reported, Unix time in nanoseconds.
+   *
+   * @generated from field: int64 updated_unix_ns = 4;
+   */
+  updatedUnixNs: bigint;
+
+  /**
+   * Its node groups.
+   *
+   * @generated from field: repeated mobula.v1.NodeGroupStatus groups = 5;
+   */
+  groups: NodeGroupStatus[];
+
+  /**
+   * What it does about the waiting work and the requested resources; at most 50, those that it cannot meet first.
+   *
+   * @generated from field: repeated mobula.v1.DemandOutlook demands = 6;
+   */
+  demands: DemandOutlook[];
+
+  /**
+   * What keeps it from working as configured, in words; at most 20.
+   *
+   * @generated from field: repeated string problems = 7;
+   */
+  problems: string[];
+
+  /**
+   * Its latest actions, newest first; at most 20.
+   *
+   * @generated from field: repeated mobula.v1.AutoscalerAction actions = 8;
+   */
+  actions: AutoscalerAction[];
+};
+
+/**
+ * AutoscalerStatus says what the autoscaler of a cluster is doing, and why.
+ *
+ * @generated from message mobula.v1.AutoscalerStatus
+ */
+export declare type AutoscalerStatusJson = {
+  /**
+   * Identifies the autoscaler across its restarts.
+   *
+   * @generated from field: string id = 1;
+   */
+  id?: string;
+
+  /**
+   * How it gets nodes: "local", "command" or "kuberay".
+   *
+   * @generated from field: string provider = 2;
+   */
+  provider?: string;
+
+  /**
+   * Its state. Unless it is running, the fields below describe the past.
+   *
+   * @generated from field: mobula.v1.AutoscalerStatus.State state = 3;
+   */
+  state?: AutoscalerStatus_StateJson;
+
+  /**
+   * When it reported, Unix time in nanoseconds.
+   *
+   * @generated from field: int64 updated_unix_ns = 4;
+   */
+  updatedUnixNs?: string;
+
+  /**
+   * Its node groups.
+   *
+   * @generated from field: repeated mobula.v1.NodeGroupStatus groups = 5;
+   */
+  groups?: NodeGroupStatusJson[];
+
+  /**
+   * What it does about the waiting work and the requested resources; at most 50, those that it cannot meet first.
+   *
+   * @generated from field: repeated mobula.v1.DemandOutlook demands = 6;
+   */
+  demands?: DemandOutlookJson[];
+
+  /**
+   * What keeps it from working as configured, in words; at most 20.
+   *
+   * @generated from field: repeated string problems = 7;
+   */
+  problems?: string[];
+
+  /**
+   * Its latest actions, newest first; at most 20.
+   *
+   * @generated from field: repeated mobula.v1.AutoscalerAction actions = 8;
+   */
+  actions?: AutoscalerActionJson[];
+};
+
+/**
+ * Describes the message mobula.v1.AutoscalerStatus.
+ * Use `create(AutoscalerStatusSchema)` to create a new message.
+ */
+export declare const AutoscalerStatusSchema: GenMessage<AutoscalerStatus, {jsonType: AutoscalerStatusJson}>;
+
+/**
+ * Whether an autoscaler works.
+ *
+ * @generated from enum mobula.v1.AutoscalerStatus.State
+ */
+export enum AutoscalerStatus_State {
+  /**
+   * Not set.
+   *
+   * @generated from enum value: STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It has reported within the last 30 seconds.
+   *
+   * @generated from enum value: STATE_RUNNING = 1;
+   */
+  RUNNING = 1,
+
+  /**
+   * It was stopped.
+   *
+   * @generated from enum value: STATE_STOPPED = 2;
+   */
+  STOPPED = 2,
+
+  /**
+   * It has not reported for 30 seconds, and has not said that it stops.
+   *
+   * @generated from enum value: STATE_SILENT = 3;
+   */
+  SILENT = 3,
+}
+
+/**
+ * Whether an autoscaler works.
+ *
+ * @generated from enum mobula.v1.AutoscalerStatus.State
+ */
+export declare type AutoscalerStatus_StateJson = "STATE_UNSPECIFIED" | "STATE_RUNNING" | "STATE_STOPPED" | "STATE_SILENT";
+
+/**
+ * Describes the enum mobula.v1.AutoscalerStatus.State.
+ */
+export declare const AutoscalerStatus_StateSchema: GenEnum<AutoscalerStatus_State, AutoscalerStatus_StateJson>;
+
+/**
+ * NodeGroupStatus counts the nodes of one kind that an autoscaler manages.
+ *
+ * @generated from message mobula.v1.NodeGroupStatus
+ */
+export declare type NodeGroupStatus = Message<"mobula.v1.NodeGroupStatus"> & {
+  /**
+   * The group's name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The least number of nodes.
+   *
+   * @generated from field: uint32 min = 2;
+   */
+  min: number;
+
+  /**
+   * The greatest number of nodes.
+   *
+   * @generated from field: uint32 max = 3;
+   */
+  max: number;
+
+  /**
+   * The nodes that take work.
+   *
+   * @generated from field: uint32 running = 4;
+   */
+  running: number;
+
+  /**
+   * The running nodes that are idle.
+   *
+   * @generated from field: uint32 idle = 5;
+   */
+  idle: number;
+
+  /**
+   * The nodes that were launched and have not joined.
+   *
+   * @generated from field: uint32 starting = 6;
+   */
+  starting: number;
+
+  /**
+   * The nodes that are being drained or terminated.
+   *
+   * @generated from field: uint32 leaving = 7;
+   */
+  leaving: number;
+
+  /**
+   * What each node has, in words.
+   *
+   * @generated from field: string resources = 8;
+   */
+  resources: string;
+};
+
+/**
+ * NodeGroupStatus counts the nodes of one kind that an autoscaler manages.
+ *
+ * @generated from message mobula.v1.NodeGroupStatus
+ */
+export declare type NodeGroupStatusJson = {
+  /**
+   * The group's name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name?: string;
+
+  /**
+   * The least number of nodes.
+   *
+   * @generated from field: uint32 min = 2;
+   */
+  min?: number;
+
+  /**
+   * The greatest number of nodes.
+   *
+   * @generated from field: uint32 max = 3;
+   */
+  max?: number;
+
+  /**
+   * The nodes that take work.
+   *
+   * @generated from field: uint32 running = 4;
+   */
+  running?: number;
+
+  /**
+   * The running nodes that are idle.
+   *
+   * @generated from field: uint32 idle = 5;
+   */
+  idle?: number;
+
+  /**
+   * The nodes that were launched and have not joined.
+   *
+   * @generated from field: uint32 starting = 6;
+   */
+  starting?: number;
+
+  /**
+   * The nodes that are being drained or terminated.
+   *
+   * @generated from field: uint32 leaving = 7;
+   */
+  leaving?: number;
+
+  /**
+   * What each node has, in words.
+   *
+   * @generated from field: string resources = 8;
+   */
+  resources?: string;
+};
+
+/**
+ * Describes the message mobula.v1.NodeGroupStatus.
+ * Use `create(NodeGroupStatusSchema)` to create a new message.
+ */
+export declare const NodeGroupStatusSchema: GenMessage<NodeGroupStatus, {jsonType: NodeGroupStatusJson}>;
+
+/**
+ * DemandOutlook says what an autoscaler does about one Demand.
+ *
+ * @generated from message mobula.v1.DemandOutlook
+ */
+export declare type DemandOutlook = Message<"mobula.v1.DemandOutlook"> & {
+  /**
+   * The demand in words, such as "3 x {CPU 1, GPU 1}".
+   *
+   * @generated from field: string demand = 1;
+   */
+  demand: string;
+
+  /**
+   * What will happen to it, in words.
+   *
+   * @generated from field: string outlook = 2;
+   */
+  outlook: string;
+
+  /**
+   * Whether a user must act: no group can meet the demand, or the groups that can are at their maximum.
+   *
+   * @generated from field: bool blocked = 3;
+   */
+  blocked: boolean;
+
+  /**
+   * The resources of the Demand. They are not set for requested resources.
+   *
+   * @generated from field: map<string, int64> resources = 4;
+   */
+  resources: { [key: string]: bigint };
+
+  /**
+   * Whether the demand is that of placement groups.
+   *
+   * @generated from field: bool placement_group = 5;
+   */
+  placementGroup: boolean;
+
+  /**
+   * Whether the demand is a part of the request for resources.
+   *
+   * @generated from field: bool requested = 6;
+   */
+  requested: boolean;
+};
+
+/**
+ * DemandOutlook says what an autoscaler does about one Demand.
+ *
+ * @generated from message mobula.v1.DemandOutlook
+ */
+export declare type DemandOutlookJson = {
+  /**
+   * The demand in words, such as "3 x {CPU 1, GPU 1}".
+   *
+   * @generated from field: string demand = 1;
+   */
+  demand?: string;
+
+  /**
+   * What will happen to it, in words.
+   *
+   * @generated from field: string outlook = 2;
+   */
+  outlook?: string;
+
+  /**
+   * Whether a user must act: no group can meet the demand, or the groups that can are at their maximum.
+   *
+   * @generated from field: bool blocked = 3;
+   */
+  blocked?: boolean;
+
+  /**
+   * The resources of the Demand. They are not set for requested resources.
+   *
+   * @generated from field: map<string, int64> resources = 4;
+   */
+  resources?: { [key: string]: string };
+
+  /**
+   * Whether the demand is that of placement groups.
+   *
+   * @generated from field: bool placement_group = 5;
+   */
+  placementGroup?: boolean;
+
+  /**
+   * Whether the demand is a part of the request for resources.
+   *
+   * @generated from field: bool requested = 6;
+   */
+  requested?: boolean;
+};
+
+/**
+ * Describes the message mobula.v1.DemandOutlook.
+ * Use `create(DemandOutlookSchema)` to create a new message.
+ */
+export declare const DemandOutlookSchema: GenMessage<DemandOutlook, {jsonType: DemandOutlookJson}>;
+
+/**
+ * AutoscalerAction is something that an autoscaler has done.
+ *
+ * @generated from message mobula.v1.AutoscalerAction
+ */
+export declare type AutoscalerAction = Message<"mobula.v1.AutoscalerAction"> & {
+  /**
+   * When, Unix time in nanoseconds.
+   *
+   * @generated from field: int64 unix_ns = 1;
+   */
+  unixNs: bigint;
+
+  /**
+   * What and why, in words.
+   *
+   * @generated from field: string text = 2;
+   */
+  text: string;
+};
+
+/**
+ * AutoscalerAction is something that an autoscaler has done.
+ *
+ * @generated from message mobula.v1.AutoscalerAction
+ */
+export declare type AutoscalerActionJson = {
+  /**
+   * When, Unix time in nanoseconds.
+   *
+   * @generated from field: int64 unix_ns = 1;
+   */
+  unixNs?: string;
+
+  /**
+   * What and why, in words.
+   *
+   * @generated from field: string text = 2;
+   */
+  text?: string;
+};
+
+/**
+ * Describes the message mobula.v1.AutoscalerAction.
+ * Use `create(AutoscalerActionSchema)` to create a new message.
+ */
+export declare const AutoscalerActionSchema: GenMessage<AutoscalerAction, {jsonType: AutoscalerActionJson}>;
 
 /**
  * Deadlock is a cycle of tasks that wait for each other.

@@ -409,6 +409,28 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
    * @generated from field: int64 clock_ahead_ns = 6;
    */
   clockAheadNs: bigint;
+
+  /**
+   * Whether it has unfinished tasks or live actors. GetStatus sets this field and the two below, and so does SCOPE_CLUSTER for the other
+   * nodes that answered. Older nodes do not set it.
+   *
+   * @generated from field: optional bool busy = 7;
+   */
+  busy?: boolean | undefined;
+
+  /**
+   * The drivers that are connected to it.
+   *
+   * @generated from field: uint32 drivers = 8;
+   */
+  drivers: number;
+
+  /**
+   * How many attempts its workers have returned. If the number has not changed, no task has finished on the node.
+   *
+   * @generated from field: uint64 attempts = 9;
+   */
+  attempts: bigint;
 };
 
 /**
@@ -458,6 +480,28 @@ export declare type NodeInfoJson = {
    * @generated from field: int64 clock_ahead_ns = 6;
    */
   clockAheadNs?: string;
+
+  /**
+   * Whether it has unfinished tasks or live actors. GetStatus sets this field and the two below, and so does SCOPE_CLUSTER for the other
+   * nodes that answered. Older nodes do not set it.
+   *
+   * @generated from field: optional bool busy = 7;
+   */
+  busy?: boolean;
+
+  /**
+   * The drivers that are connected to it.
+   *
+   * @generated from field: uint32 drivers = 8;
+   */
+  drivers?: number;
+
+  /**
+   * How many attempts its workers have returned. If the number has not changed, no task has finished on the node.
+   *
+   * @generated from field: uint64 attempts = 9;
+   */
+  attempts?: string;
 };
 
 /**
