@@ -70,6 +70,9 @@ func dialHead(ctx context.Context, address, password string) (*Client, error) {
 	return &Client{conn: conn, close: conn.Close}, nil
 }
 
+// Conn returns the connection, for the node's other services.
+func (c *Client) Conn() grpc.ClientConnInterface { return c.conn }
+
 // Close closes the connection.
 func (c *Client) Close() error { return c.close() }
 
@@ -88,13 +91,13 @@ func (c *Client) Nodes(ctx context.Context, scope mobulav1.Scope) (nodes []*mobu
 	}
 }
 
-// Demands returns the work that waits for resources.
-func (c *Client) Demands(ctx context.Context) ([]*mobulav1.Demand, error) {
+// Waiting returns the work that waits, and the autoscaler's report.
+func (c *Client) Waiting(ctx context.Context) (*mobulav1.GetWaitingResponse, error) {
 	waiting, err := mobulav1.NewActivityServiceClient(c.conn).GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
 	if err != nil {
 		return nil, fmt.Errorf("list the waiting work: %w", err)
 	}
-	return waiting.GetDemands(), nil
+	return waiting, nil
 }
 
 // Head returns the address of the cluster's head.

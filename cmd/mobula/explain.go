@@ -5,11 +5,14 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/services/autoscaler"
 )
 
 func newExplain() *cobra.Command {
@@ -43,10 +46,11 @@ dependencies, across nodes if necessary, and shows the source location of each c
 				if err != nil {
 					return err
 				}
+				text := r.GetText() + explainScaling(ctx, c, r.GetSteps())
 				if asJSON {
-					return writeJSON(cmd.OutOrStdout(), object{{"id", hex.EncodeToString(id)}, {"text", r.GetText()}, {"steps", rowsOf(stepColumns(), r.GetSteps())}})
+					return writeJSON(cmd.OutOrStdout(), object{{"id", hex.EncodeToString(id)}, {"text", text}, {"steps", rowsOf(stepColumns(), r.GetSteps())}})
 				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), cleanLines(r.GetText()))
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), cleanLines(text))
 				return err
 			})
 		},
@@ -54,4 +58,13 @@ dependencies, across nodes if necessary, and shows the source location of each c
 	t.flags(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the depth, the task and the reason of each line")
 	return cmd
+}
+
+// explainScaling returns the lines that say what an autoscaler does about the steps that lack resources. Each begins with a line break.
+func explainScaling(ctx context.Context, c *agent.Client, steps []*mobulav1.ExplanationStep) string {
+	if !slices.ContainsFunc(steps, autoscaler.LacksResources) || autoscalerStatus(ctx, c) == nil {
+		return ""
+	}
+	waiting, _ := c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER}) // The explanation stands without it.
+	return strings.Join(append([]string{""}, autoscaler.Explain(steps, waiting)...), "\nautoscaler: ")
 }

@@ -141,7 +141,7 @@ func newRoot() *cobra.Command {
 	add("state", newUsage(), newTaskStream(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
-	add("care", newControlPlane(), newToken(), newAPIToken(), newBackup(), newRestore())
+	add("care", newAutoscale(), newControlPlane(), newToken(), newAPIToken(), newBackup(), newRestore())
 	add("submit", jobcmd.NewSubmit(), jobcmd.NewSubmission())
 	ray := raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter})
 	ray.AddCommand(jobcmd.NewRayJob())

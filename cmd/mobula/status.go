@@ -25,7 +25,8 @@ func newStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show a node's resources and work",
 		Long: `Show a node's resources and its numbers of jobs, tasks, workers, actors and objects. In a cluster,
-also list every node with its free resources and queued tasks. Any node can answer.
+also list every node with its free resources and queued tasks, and say what the autoscaler is doing.
+Any node can answer.
 
   mobula status
   mobula status --json | jq .tasks.queued`,
@@ -43,14 +44,21 @@ also list every node with its free resources and queued tasks. Any node can answ
 						return err
 					}
 				}
-				nodes := present(known.rows)
+				nodes, scaling := present(known.rows), autoscalerStatus(ctx, c)
 				if asJSON {
-					return writeJSON(cmd.OutOrStdout(), append(statusObject(s), field{"nodes", rowsOf(nodeColumns(), nodes)}))
+					all := append(statusObject(s), field{"nodes", rowsOf(nodeColumns(), nodes)})
+					if scaling != nil {
+						all = append(all, field{"autoscaler", autoscalerObject(scaling)})
+					}
+					return writeJSON(cmd.OutOrStdout(), all)
 				}
-				if err := printStatus(cmd.OutOrStdout(), s); err != nil || len(nodes) < 2 {
+				if err = printStatus(cmd.OutOrStdout(), s); err == nil && len(nodes) > 1 {
+					err = printNodes(cmd.OutOrStdout(), nodes)
+				}
+				if err != nil {
 					return err
 				}
-				return printNodes(cmd.OutOrStdout(), nodes)
+				return printAutoscaler(cmd, scaling)
 			})
 		},
 	}

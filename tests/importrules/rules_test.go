@@ -95,7 +95,7 @@ func servicesStayOutside(m *module) []string {
 var pureDirs = []string{
 	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler", "nodemanager/resource",
 	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
-	"services/jobs/submission", "services/gateway/internal/resume",
+	"services/jobs/submission", "services/gateway/internal/resume", "services/autoscaler/decision",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.
@@ -313,7 +313,7 @@ func binaryOnlyWires(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/dashboard", "services/gateway", "services/gateway/relay", "services/httpapi", "services/metrics", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
+			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/autoscaler", "services/dashboard", "services/gateway", "services/gateway/relay", "services/httpapi", "services/metrics", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
 			plugged := slices.Contains([]string{"agent/cluster", "agent/doctor", "agent/fault", "agent/raynode", "gen/mobula/cluster/v1", "gen/mobula/servers/v1"}, dir) // by the binary, so that no embedded node links them
 			// The Jobs API has a server, a client, and their messages.
 			jobs := slices.Contains([]string{"services/jobs", "services/jobs/client", "services/jobs/submission"}, dir)

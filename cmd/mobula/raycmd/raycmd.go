@@ -50,7 +50,7 @@ func New(program Program) *cobra.Command {
 	// Scripts take the third word of the output, so Mobula's own version cannot be in it.
 	cmd.SetVersionTemplate("ray, version {{.Version}}\n")
 	cmd.Flags().Bool("version", false, "print the version of Ray whose commands these are")
-	cmd.AddCommand(newStart(program), newStop(), newStatus(), newHealthCheck(), newSymmetricRun(program), newGetAuthToken())
+	cmd.AddCommand(newStart(program), newStop(), newStatus(), newHealthCheck(), newSymmetricRun(program), newGetAuthToken(), newKubeRayAutoscaler())
 	cmd.AddCommand(newList(), newGet(), newSummary(), newLogs(), newServe())
 	cmd.AddCommand(refusals()...)
 	return cmd

@@ -62,7 +62,7 @@ func ignoredFlags() []ignoredFlag {
 		"runtime-env-agent-port", "plasma-directory", "include-log-monitor")
 	add("Mobula creates no cgroups", "system-reserved-cpu", "system-reserved-memory", "cgroup-path")
 	add("Mobula uses no Redis", "redis-username", "redis-port", "redis-shard-ports", "redis-max-memory")
-	add("Mobula has no autoscaler", "autoscaling-config")
+	add(`Mobula's autoscaler is the command "mobula autoscale", which has its own file`, "autoscaling-config")
 	add("Mobula does not have Ray's internal settings", "system-config", "proxy-server-url")
 	return flags
 }

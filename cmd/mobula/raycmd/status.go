@@ -15,6 +15,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent/raynode"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/services/autoscaler"
 )
 
 const (
@@ -51,18 +52,18 @@ machine without a node of the cluster, the command asks the head, and needs the 
 		if err != nil {
 			return err
 		}
-		demands, err := c.Demands(ctx)
+		waiting, err := c.Waiting(ctx)
 		if err != nil {
 			return err
 		}
-		_, err = io.WriteString(cmd.OutOrStdout(), formatStatus(time.Now(), nodes, demands))
+		_, err = io.WriteString(cmd.OutOrStdout(), formatStatus(time.Now(), nodes, waiting))
 		return err
 	}
 	return cmd
 }
 
 // formatStatus returns Ray's report. Scripts count the lines that contain "node_", so only the lines of live nodes may.
-func formatStatus(now time.Time, nodes []*mobulav1.NodeInfo, demands []*mobulav1.Demand) string {
+func formatStatus(now time.Time, nodes []*mobulav1.NodeInfo, waiting *mobulav1.GetWaitingResponse) string {
 	var active, failures []string
 	for _, n := range nodes {
 		r := n.GetRecord()
@@ -75,10 +76,35 @@ func formatStatus(now time.Time, nodes []*mobulav1.NodeInfo, demands []*mobulav1
 	}
 	rule := strings.Repeat("-", 63) + "\n"
 	return "======== Autoscaler status: " + now.Format("2006-01-02 15:04:05.000000") + " ========\nNode status\n" + rule +
-		section("Active", active, "no active nodes") + section("Pending", nil, "no pending nodes") + section("Recent failures", failures, "no failures") +
+		section("Active", active, "no active nodes") + section("Pending", pendingLines(waiting.GetAutoscaler()), "no pending nodes") + section("Recent failures", failures, "no failures") +
 		"\nResources\n" + rule + section("Total Usage", usageLines(nodes), "no resources") +
-		"\n" + section("Pending Demands", demandLines(demands), "no resource demands")
+		"\n" + section("Pending Demands", demandLines(waiting.GetDemands()), "no resource demands") + autoscalerSection(now, waiting.GetAutoscaler(), rule)
 }
+
+// pendingLines returns a line such as "workers, 2 launching" for each group with nodes that are starting.
+func pendingLines(s *mobulav1.AutoscalerStatus) (lines []string) {
+	for _, g := range s.GetGroups() {
+		if autoscaler.IsRunning(s) && g.GetStarting() > 0 {
+			lines = append(lines, fmt.Sprintf("%s, %d launching", uncounted(g.GetName()), g.GetStarting()))
+		}
+	}
+	return lines
+}
+
+// autoscalerSection says what the autoscaler is doing. It is empty if there is none.
+func autoscalerSection(now time.Time, s *mobulav1.AutoscalerStatus, rule string) string {
+	if s == nil {
+		return ""
+	}
+	var text strings.Builder
+	for _, line := range autoscaler.Describe(s, now) {
+		fmt.Fprintf(&text, " %s: %s\n", line.Topic, uncounted(line.Text))
+	}
+	return "\nAutoscaler\n" + rule + text.String()
+}
+
+// uncounted makes a user's text plain, and keeps scripts from counting it as a node.
+func uncounted(text string) string { return strings.ReplaceAll(plain(text), "node_", "node-") }
 
 func section(title string, lines []string, none string) string {
 	if len(lines) == 0 {
