@@ -47,7 +47,7 @@ _HOMES = {
     "cpp_function": "mobula.ray.cross_language",
 }
 _MODULES = frozenset({
-    "_common", "_private", "_raylet", "actor", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions", "experimental",
+    "_common", "_private", "_raylet", "actor", "autoscaler", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions", "experimental",
     "job_config", "job_submission", "remote_function", "runtime_context", "runtime_env", "types", "util",
 })  # fmt: skip
 

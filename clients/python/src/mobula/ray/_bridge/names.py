@@ -70,8 +70,6 @@ REPLACED: dict[str, Names] = {
         "usage_stats_enabled": _always(False),
     },
     "ray._private.grpc_utils": {"create_grpc_server_with_interceptors": loopback.server, "init_grpc_channel": loopback.channel},
-    "ray.autoscaler": {},
-    "ray.autoscaler.sdk": {"request_resources": _always(None)},  # a wish for more nodes, which nobody grants
     "ray.util.client": {"ray": SimpleNamespace(is_connected=_always(False))},
     "ray.util.client.common": {"ClientObjectRef": _unusable("ray.util.client.common.ClientObjectRef")},
 }
