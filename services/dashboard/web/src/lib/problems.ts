@@ -83,13 +83,22 @@ function* stuck(evidence: Evidence): Generator<Problem> {
     const chain = [...others, first].flatMap((next, index) => [index ? ", which waits for " : " waits for ", next]);
     yield { severity: "bad", title: "Deadlock", unixNs: 0, sentence: ["In ", job(evidence, jobId), ", ", first, ...chain, "."] };
   }
+  const scaling = evidence.waiting?.autoscaler?.state === "STATE_RUNNING" ? evidence.waiting.autoscaler : undefined;
   for (const group of evidence.waiting?.groups ?? []) {
     if (group.reason !== "WAIT_REASON_INFEASIBLE") continue;
     const noun = group.kind === "TEMPLATE_KIND_ACTOR" ? "actor" : "task";
     const what = group.function ? [`${plural(group.count, noun)} of `, task(group.taskId, group.function)] : [plural(group.count, "placement group")];
     const why = period(shortText(group.detail) || `each needs ${resources(group.resources)}`);
     const sentence = ["No node can run ", ...what, " in ", job(evidence, group.jobId), `: ${why}`];
-    yield { severity: "bad", title: "Infeasible", unixNs: num(group.sinceUnixNs), sentence };
+    const outlooks = scaling?.demands?.filter(
+      (demand) => !demand.requested && !demand.placementGroup === !!group.function && resources(demand.resources) === resources(group.resources),
+    );
+    const awaited = !!outlooks?.length && outlooks.every((demand) => !demand.blocked);
+    if (outlooks?.length === 1) sentence.push(` The autoscaler says: ${period(outlooks[0]?.outlook)}`);
+    yield { severity: awaited ? "warn" : "bad", title: awaited ? "Waiting for nodes" : "Infeasible", unixNs: num(group.sinceUnixNs), sentence };
+  }
+  for (const problem of scaling?.problems ?? []) {
+    yield { severity: "warn", title: "Autoscaler", unixNs: num(scaling?.updatedUnixNs), sentence: [period(problem)] };
   }
 }
 

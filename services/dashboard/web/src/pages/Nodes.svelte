@@ -1,5 +1,6 @@
 <script lang="ts">
 import Answer from "../components/Answer.svelte";
+import Autoscaler from "../components/Autoscaler.svelte";
 import Card from "../components/Card.svelte";
 import Heading from "../components/Heading.svelte";
 import Id from "../components/Id.svelte";
@@ -87,6 +88,8 @@ function bundles({ info }: PlacementGroupRowJson): string {
     {/snippet}
   </Answer>
 </Card>
+
+{#if waiting.data?.autoscaler}<Autoscaler of={waiting.data.autoscaler} now={num(waiting.data.unixNs)} />{/if}
 
 <Card title="Use over time" command={["usage", route.param("span") === "day" && "--day", ...flags({ node: route.param("node") })]}>
   {#snippet tools()}
