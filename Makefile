@@ -568,6 +568,13 @@ bench-submissions: python ## Measure submissions through the Jobs API, on Mobula
 	@echo "==> tests/bench/submissions.py"
 	@.venv/bin/python tests/bench/submissions.py $(BENCH_FLAGS)
 
+.PHONY: bench-autoscaler
+bench-autoscaler: python ## Measure the time from new demand to a task on a new local node, and the time of a decision.
+	@echo "==> tests/bench/autoscaler.py"
+	@.venv/bin/python tests/bench/autoscaler.py $(BENCH_FLAGS)
+	@echo "==> a decision over 1,000 nodes and 100,000 pending tasks; the goal is 100 ms"
+	@go test -run '^$$' -bench Decide ./services/autoscaler/decision
+
 .PHONY: bench-remote
 bench-remote: python ## Measure a remote driver on loopback, beside plain TCP and Ray Client.
 	@echo "==> tests/bench/remote.py"
