@@ -7,7 +7,6 @@ package autoscaler
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -189,16 +188,14 @@ func (s *scaler) remove(ctx context.Context, d decision.Decision) {
 // exited would otherwise be restarted, and join again.
 func (s *scaler) drain(ctx context.Context, r decision.Removal) (complete bool) {
 	held, err := s.cluster.drain(ctx, r)
-	if err != nil { // The node may have just left, which the next round shows.
-		if !r.Begun && ctx.Err() == nil {
-			s.board.record("cannot drain %s: %v", r.Instance.Name, err)
-		}
-		return false
-	}
-	if !r.Begun {
+	switch {
+	case r.Begun || ctx.Err() != nil:
+	case err != nil: // An idle node may leave before it answers. The next round shows whether it is draining, gone or still running.
+		s.board.record("asked %s to drain, and got no confirmation: %v", r.Instance.Name, err)
+	default:
 		s.board.record("draining %s, because %s", r.Instance.Name, r.Reason)
 	}
-	if !r.Begun || len(held) == 0 {
+	if err == nil && (!r.Begun || len(held) == 0) {
 		held, complete = s.awaitExit(ctx, r, held)
 	}
 	s.board.showDrain(r.Instance.Name, held)
@@ -224,7 +221,7 @@ func (s *scaler) awaitExit(ctx context.Context, r decision.Removal, held []strin
 
 func (s *scaler) terminate(ctx context.Context, r decision.Removal) {
 	if err := s.cfg.Provider.Terminate(ctx, r.Instance); err != nil {
-		if !errors.Is(ctx.Err(), context.Canceled) {
+		if ctx.Err() == nil {
 			s.board.record("cannot terminate %s, and will try again: %v", r.Instance.Name, err)
 		}
 		return

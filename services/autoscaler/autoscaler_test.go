@@ -129,6 +129,15 @@ func TestAnInstanceIsTerminatedOnlyAfterItsDrain(t *testing.T) {
 	})
 }
 
+func TestANodeThatLeavesBeforeItAnswersIsNotTakenForLost(t *testing.T) {
+	t.Parallel()
+	withAutoscaler(t, func(t *testing.T, p *fakeProvider, _ <-chan error) {
+		t.Helper()
+		p.after(t, func() { p.demands = tasks(1) }, 5*time.Second, 1, "")
+		p.after(t, func() { p.join("i0"); p.demands, p.mute = nil, true }, 70*time.Second, 0, "terminated i0, because it has been idle")
+	})
+}
+
 func TestAnAutoscalerStopsWhenAnotherHasTakenOver(t *testing.T) {
 	t.Parallel()
 	withAutoscaler(t, func(t *testing.T, p *fakeProvider, result <-chan error) {

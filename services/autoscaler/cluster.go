@@ -55,17 +55,16 @@ type link struct {
 func (l *link) call(ctx context.Context, use func(context.Context, grpc.ClientConnInterface) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	for {
-		l.mu.RLock()
-		if l.client != nil && time.Now().Before(l.expires) {
-			defer l.mu.RUnlock()
-			return use(ctx, l.client.Conn())
-		}
+	l.mu.RLock()
+	for l.client == nil || !time.Now().Before(l.expires) {
 		l.mu.RUnlock()
 		if err := l.connect(ctx); err != nil {
 			return err
 		}
+		l.mu.RLock()
 	}
+	defer l.mu.RUnlock()
+	return use(ctx, l.client.Conn())
 }
 
 func (l *link) connect(ctx context.Context) error {

@@ -25,6 +25,7 @@ type fakeCluster struct {
 	nodes       []*mobulav1.NodeInfo
 	demands     []*mobulav1.Demand
 	held        []string // by each node that is drained
+	mute        bool     // the answer to a drain is lost
 	unconfirmed bool     // a drained node waits for its peers, although it holds nothing
 	status      *mobulav1.AutoscalerStatus
 }
@@ -74,6 +75,9 @@ func (c *fakeCluster) Invoke(_ context.Context, _ string, request, reply any, _ 
 					n.Record.Status = mobulav1.NodeStatus_NODE_STATUS_DEAD
 				}
 			}
+		}
+		if c.mute {
+			return status.Error(codes.Unavailable, "the node has closed the connection")
 		}
 		answer = &mobulav1.DrainResponse{Held: c.held}
 	case *clusterv1.ReportAutoscalerRequest:

@@ -115,7 +115,10 @@ func parseFile(text []byte, path string) (*File, error) {
 	if f.StateDir = cmp.Or(f.StateDir, path+".state"); !filepath.IsAbs(f.StateDir) {
 		f.StateDir = filepath.Join(f.dir, f.StateDir)
 	}
-	return f, f.check()
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 // plainYAMLError replaces the names of Go types in an error.

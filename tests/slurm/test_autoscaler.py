@@ -22,7 +22,9 @@ print(*sorted(mobula.get([actor.machine.remote() for actor in actors], timeout=1
 
 def test_batch_jobs_are_submitted_for_actors_and_cancelled_when_idle(user: User) -> None:
     config = user.home / "autoscaler.yaml"
-    config.write_text((ROOT / "deploy/slurm/autoscaler.yaml").read_text().replace("idle_timeout: 5m", "idle_timeout: 2s") + "node_dir: /run/scratch\n")
+    config.write_text(
+        (ROOT / "deploy/slurm/autoscaler.yaml").read_text().replace("idle_timeout: 5m", "idle_timeout: 2s") + "node_dir: /run/scratch\n"
+    )
     user.run("ray", "start", "--head", "--num-cpus=0", "--node-ip-address=10.88.0.1")
     autoscaler = subprocess.Popen(["mobula", "autoscale", "--config", config], env=user.env, cwd=user.home)
     try:

@@ -139,7 +139,9 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
 def test_a_requested_node_is_replaced_when_it_is_preempted(scaled: Scaled, tmp_path: Path) -> None:
     assert "no autoscaler is running" in scaled.run("autoscale", "request", "--bundles", '[{"TPU": 1}]')
     scaled.start()
-    eventually(lambda: [d["demand"] for d in scaled.status().get("demands", []) if d["blocked"]] == ["1 x {TPU 1}, requested"], "the request is shown")
+    eventually(
+        lambda: [d["demand"] for d in scaled.status().get("demands", []) if d["blocked"]] == ["1 x {TPU 1}, requested"], "the request is shown"
+    )
     sdk.request_resources(bundles=[{"CPU": 1, "object_store_memory": 1}, {}], bundle_label_selectors=[{"zone": "!b"}, {}])
     (first,) = eventually(members, "the requested node joins")
     task = hold.remote(tmp_path)

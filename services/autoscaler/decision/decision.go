@@ -155,7 +155,7 @@ type GroupState struct {
 // Decision is what the caller must do.
 type Decision struct {
 	Launch []Launch
-	// Drain lists nodes to drain. After each call that succeeds, the caller calls Planner.Draining.
+	// Drain lists nodes to drain. After each attempt, the caller calls Planner.Draining.
 	Drain []Removal
 	// Terminate lists instances that have no node, or whose drain is complete. After each success, the caller calls Planner.Terminated.
 	// Otherwise a later decision lists the instance again.

@@ -90,7 +90,8 @@ func (p *Planner) LaunchFailed(now int64, group, why string) {
 	}
 }
 
-// Draining records that the node of a Removal is draining. If the drain is complete, the caller terminates the instance at once.
+// Draining records that the node of a Removal was asked to drain. If the drain is complete, the caller terminates the instance at once. If a
+// later observation shows that the node is not draining, it counts as running again.
 func (p *Planner) Draining(now int64, r Removal, complete bool) {
 	in := p.instances[r.Instance.Name]
 	if in == nil {

@@ -57,7 +57,7 @@ type world struct {
 
 func newWorld(t *testing.T, seed uint64) *world {
 	t.Helper()
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), planner: NewPlanner(), now: second, failedAt: make(map[string]int64)} //nolint:gosec // The test must be repeatable.
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 0)), planner: NewPlanner(), now: second, failedAt: make(map[string]int64)}
 	w.head = &Node{ID: "head", Total: cpus(1), Free: cpus(1), Protected: true}
 	for i := range 1 + w.rng.IntN(4) {
 		g := group(fmt.Sprint("g", i), Resources{"CPU": 2 << w.rng.IntN(4) * Unit, gpu: int64(w.rng.IntN(3)) * Unit}, 1+w.rng.IntN(12))
@@ -299,7 +299,10 @@ func forSeeds(t *testing.T, test func(w *world)) {
 		seeds = 30
 	}
 	for seed := range seeds {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(newWorld(t, seed)) })
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			test(newWorld(t, seed))
+		})
 	}
 }
 

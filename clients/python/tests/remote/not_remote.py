@@ -7,7 +7,7 @@ NOT_REMOTE = {
         "test_session.py", "test_sizes.py", "test_store.py", "test_takeover.py", "test_values.py", "test_wire.py", "test_zygote.py",
     ],
     "They test commands or start nodes with commands, and then use the node's directory or its HTTP port.": [
-        "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions.py", "test_inspect.py",
+        "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions.py", "test_inspect.py", "test_autoscaler.py",
     ],
     "They test the options of a node that init starts, which a remote driver refuses.": ["test_dashboard_options.py", "test_metrics_port.py"],
     "They put each node and its driver into a network namespace.": ["test_random_programs.py", "test_advertised_address.py", "scenarios/*"],
