@@ -129,6 +129,7 @@ nav:
       - deploy/helm.md
       - KubeRay: deploy/kuberay.md
       - deploy/slurm.md
+      - deploy/autoscaling.md
   - Libraries:
       - libraries/data.md
       - libraries/train.md

@@ -192,7 +192,7 @@ def test_g18_a_job_ends_once(site: Site) -> None:
 def test_g19_loads_are_known_again(served: Site) -> None:
     """After the servers restart, they know each node's total and free resources again.
 
-    There is no autoscaler, so the test checks the resources that one would read.
+    The test runs no autoscaler, and checks the resources that one would read.
     """
     served.start_far()
     counter = Counter.options(resources={"far": 0.25}).remote()
