@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// pruneEvery is after how many items a pass stops searching the bins that are full.
+const pruneEvery = 16
+
 // packing is one first-fit pass over the demands or the requests.
 type packing struct {
 	*layout
@@ -12,7 +15,8 @@ type packing struct {
 	totals bool
 	// bins has the hosts and the new nodes that can be launched. deferred has the new nodes of paused pools, which are the last resort.
 	bins, deferred []*bin
-	grew           bool // a pool has got more new nodes
+	full           []*bin // those that were pruned from bins
+	grew           bool   // a pool has got more new nodes
 	results        []result
 
 	attempt int         // numbers the task or the placement group that is being placed
@@ -61,10 +65,42 @@ func (l *layout) packAll(items []*item, totals bool) *packing {
 			p.addBin(l.fresh[i])
 		}
 	}
-	for _, it := range items {
+	least := leastNeeds(items)
+	for i, it := range items {
+		if i%pruneEvery == 0 {
+			p.prune(least)
+		}
 		p.results[it.index] = p.packItem(it)
 	}
 	return p
+}
+
+// leastNeeds returns what every part of every item needs at least.
+func leastNeeds(items []*item) []need {
+	least := slices.Clone(items[0].parts[0].needs)
+	for _, it := range items {
+		for _, part := range it.parts {
+			for i, n := range least {
+				if at := slices.IndexFunc(part.needs, func(other need) bool { return other.column == n.column }); at >= 0 {
+					least[i].units = min(n.units, part.needs[at].units)
+				} else {
+					least[i].units = 0
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(least, func(n need) bool { return n.units == 0 })
+}
+
+// prune takes the bins that have no room for any item out of the search. It changes no result.
+func (p *packing) prune(least []need) {
+	p.bins = slices.DeleteFunc(p.bins, func(b *bin) bool {
+		full := fitting(least, b.left) == 0
+		if full {
+			p.full = append(p.full, b)
+		}
+		return full
+	})
 }
 
 // isNew reports whether the host is a node that has yet to be launched.
@@ -237,7 +273,7 @@ func (s score) compare(other score) int {
 // commit tells the pools which members and how many new nodes the pass has used.
 func (p *packing) commit() {
 	used := make(map[*pool]int)
-	for _, b := range slices.Concat(p.bins, p.deferred) {
+	for _, b := range slices.Concat(p.full, p.bins, p.deferred) {
 		switch g := b.pool; {
 		case g == nil || b.first == nil:
 		case b.member != nil:
