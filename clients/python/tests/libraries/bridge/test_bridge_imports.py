@@ -99,6 +99,7 @@ worker._post_init_hooks.append(lambda: store.internal_kv_put(b"key", b"value"))
 assert ray.get(list(ray.remote(ray.data.blocks).remote())) == [1, True]
 assert ray.get(list(ray.remote(lambda: (yield from [1, 2])).remote())) == [1, 2]
 assert store.internal_kv_get(b"key") == b"value"
+ray.autoscaler.sdk.request_resources(bundles=[{"CPU": 1, "GPU": 0, "object_store_memory": 1e9}], bundle_label_selectors=[{}])
 assert ray.get(ray.remote(lambda: worker._global_node.get_logs_dir_path()).remote()) == worker._global_node.get_logs_dir_path()
 freed, ref = queue.Queue(), ray.put(1)
 worker.global_worker.core_worker.add_object_out_of_scope_callback(ref, freed.put)
