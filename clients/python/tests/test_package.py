@@ -21,6 +21,8 @@ PROJECT = Path(__file__).parent.parent
 # The aim is 150 ms on a machine of two cores; the suite may share it with others.
 IMPORT_S = 0.15
 IMPORT_MODULES, IMPORT_CALLS = 150, 80_000
+# With an empty Go cache, a build from source takes two CPU minutes, and other tests run beside it.
+BUILD_S = 600
 
 
 def python(*args: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -30,7 +32,7 @@ def python(*args: str, **environment: str) -> subprocess.CompletedProcess[str]:
 def build(project: Path, target: str, out: Path, **environment: str) -> Path:
     done = subprocess.run(
         [sys.executable, "-m", "hatchling", "build", "-t", target, "-d", str(out)],
-        cwd=project, capture_output=True, text=True, timeout=110, env={**os.environ, **environment},
+        cwd=project, capture_output=True, text=True, timeout=BUILD_S, env={**os.environ, **environment},
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
     (made,) = out.iterdir()
@@ -150,6 +152,7 @@ def test_build_without_go_says_what_to_do(project: Path, tmp_path: Path) -> None
 
 
 @pytest.mark.check
+@pytest.mark.timeout(2 * BUILD_S)
 def test_source_distribution_builds_a_working_wheel(tmp_path: Path) -> None:
     (tmp_path / "sdist").mkdir()
     (tmp_path / "wheel").mkdir()
