@@ -177,6 +177,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
 	@cd tools/api && ../../.venv/bin/mypy --strict check.py
 	@cd tools/release && ../../.venv/bin/mypy --strict .
+	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.bin/mypy-image .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
 
@@ -487,17 +488,20 @@ upgrade-test: python .bin/mobula-$(UPGRADE_FROM) ## Run random programs on nodes
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(UPGRADE_FROM)" \
 	  ../../.venv/bin/python -m pytest -q -m slow tests/test_random_programs.py
 
-# Without micromamba, chart-check uses the helm on PATH.
+# Helm takes minutes to compile, so it is built only on a machine that has neither Helm nor micromamba.
 .bin/helm.built:
 	@if command -v micromamba >/dev/null; then \
 	  echo "==> install Helm from conda-forge (once)"; rm -rf .bin/helm; \
-	  micromamba create --quiet --yes --prefix "$(CURDIR)/.bin/helm" --channel conda-forge kubernetes-helm && touch $@; fi
+	  micromamba create --quiet --yes --prefix "$(CURDIR)/.bin/helm" --channel conda-forge kubernetes-helm; touch $@; \
+	elif ! command -v helm >/dev/null; then \
+	  echo "==> build Helm (once)"; \
+	  GOBIN="$(CURDIR)/.bin/helm/bin" $(FAST_GO) go install -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' helm.sh/helm/v3/cmd/helm@v3.19.0; touch $@; \
+	fi
 chart-check: export PATH := $(CURDIR)/.bin/helm/bin:$(PATH)
 
 .PHONY: chart-check
-chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart. It needs micromamba, or helm on PATH.
+chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart.
 	@echo "==> helm lint, pytest: the chart"
-	@command -v helm >/dev/null || { echo "Helm is missing: put helm or micromamba on PATH"; exit 1; }
 	@helm lint --strict --quiet deploy/helm/mobula
 	@.venv/bin/python -m pytest -q -p no:asyncio -p no:cacheprovider tests/chart
 

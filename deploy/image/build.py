@@ -139,7 +139,7 @@ def install(base: Path, root: Path, requirements: list[str]) -> None:
 def compile_python(base: Path, root: Path, directory: str) -> None:
     """Writes bytecode files, without which every worker would compile its imports again."""
     libraries = ":".join(str(path) for path in base.glob("usr/lib/*-linux-gnu"))
-    command = [base / "usr/bin/python3.11", "-B", "-m", "compileall", "-q", "--invalidation-mode=checked-hash", "-d", f"/{directory}"]
+    command = [str(base / "usr/bin/python3.11"), "-B", "-m", "compileall", "-q", "--invalidation-mode=checked-hash", "-d", f"/{directory}"]
     subprocess.run([*command, root / directory], check=True, env={"LD_LIBRARY_PATH": libraries})
 
 
