@@ -34,7 +34,7 @@ var (
 	plainWord    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/:-]{0,127}$`)
 	memoryAmount = regexp.MustCompile(`^\d+(\.\d+)?(([KMGT]i|[kMGT])B)?$`)
 	// goType matches where the YAML library names the types of this package in an error.
-	goType = regexp.MustCompile(`field (\S+) not found in type \S+|into (autoscaler\.\w+|time\.Duration|\[\]\S+|map\[\S+)`)
+	goType = regexp.MustCompile(`field (\S+) not found in type [^\s;]+|into (autoscaler\.\w+|time\.Duration|\[\][^\s;]+|map\[[^\s;]+)`)
 )
 
 // File is the content of a configuration file. docs/deploy/autoscaling.md describes its keys.

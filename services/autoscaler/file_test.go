@@ -18,6 +18,7 @@ var invalidFiles = map[string]string{
 	"- a":                                    "into a mapping",
 	localFile + "}\n---\na: 1":               "more than one YAML document",
 	localFile + "}\nidle: 1s":                "line 4: unknown key idle",
+	"a: 1\nlist: 2\nb: 3":                    "line 1: unknown key a; line 2: cannot unmarshal !!int `2` into a list; line 3: unknown key b",
 	localFile + "}\nidle_timeout: 60":        "into a duration such as 90s",
 	localFile + "}\nstart_timeout: 0s":       "start_timeout 0s: want at least 1s",
 	localFile + "}\nlist: [a]":               "keys of the command provider",
