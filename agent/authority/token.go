@@ -31,6 +31,9 @@ func (t Token) String() string {
 
 // ParseToken decodes the output of Token.String.
 func ParseToken(text string) (Token, error) {
+	if text == "" {
+		return Token{}, errors.New("invalid join token: none was given. Set MOBULA_JOIN_TOKEN or --token to the content of the file join-token in a server's directory")
+	}
 	b, err := alphabet.DecodeString(strings.ToLower(strings.TrimSpace(text)))
 	if err != nil || len(b) != 32 {
 		return Token{}, errors.New("invalid join token: want the 52 letters and digits that the head printed")

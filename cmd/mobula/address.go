@@ -118,7 +118,8 @@ func (t *target) dial(ctx context.Context) (*agent.Client, error) {
 	}
 	c, err := agent.Dial(ctx, address)
 	if _, missing := errors.AsType[*agent.NotRunningError](err); missing {
-		return nil, fmt.Errorf("%w\nStart one with %q, or name one with --address or in %s", err, "mobula up", addressVariable)
+		return nil, fmt.Errorf("%w\nStart one with %q, or name one with --address or in %s. The address \"auto\" finds your node in any directory",
+			err, "mobula up", addressVariable)
 	}
 	return c, err
 }

@@ -90,7 +90,7 @@ counts against the total resources of all nodes. It lasts until the next request
 
 func newAutoscaleRequest() *cobra.Command {
 	var t target
-	cmd := &cobra.Command{Use: "request", Short: "Set the least size of the cluster", Long: autoscaleRequestHelp, Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "request", Short: "Set the minimum size of the cluster", Long: autoscaleRequestHelp, Args: cobra.NoArgs}
 	t.flags(cmd)
 	cpus := cmd.Flags().Uint32("cpus", 0, "CPUs that the cluster must have; 0 without --bundles withdraws the request")
 	bundles := cmd.Flags().String("bundles", "", "`JSON` array of further resources, each of which must fit on one node; memory is in bytes")

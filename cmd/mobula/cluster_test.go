@@ -138,7 +138,7 @@ func TestJoiningIsRefusedWithASentence(t *testing.T) {
 	for _, r := range []struct{ what, address, token, dir, want string }{
 		{"a wrong token", address, flip + token[1:], c, "the token is not valid for this cluster"},
 		{"a word that is no token", address, "secret", c, "invalid join token"},
-		{"no token", address, "", c, "invalid join token"},
+		{"no token", address, "", c, "none was given. Set MOBULA_JOIN_TOKEN"},
 		{"the token of another cluster", address, foreign, c, "belongs to another cluster"},
 		{"an address where nobody listens", free, token, c, "nothing is listening at " + free},
 		{"something that speaks no TLS", plain, token, c, "does not speak TLS"},

@@ -86,7 +86,8 @@ func (a *authenticator) findToken(r *http.Request) identity {
 	usable := func(e *entry) bool {
 		switch {
 		case e == nil:
-			refused = &refusal{http.StatusForbidden, "Forbidden: the token does not belong to this cluster, or it was revoked."}
+			refused = &refusal{http.StatusForbidden, "Forbidden: the token does not belong to this cluster, or it was revoked. " +
+				`A token from "mobula api-token create" is valid only at the node that created it.`}
 		case e.expired():
 			refused = &refusal{http.StatusForbidden, fmt.Sprintf("Forbidden: the token %s expired at %s.", e.ID, e.Expires.Format(time.RFC3339))}
 		}

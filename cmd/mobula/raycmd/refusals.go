@@ -8,7 +8,7 @@ import (
 
 // refusals returns the commands of Ray that Mobula does not have. Each fails with a sentence that says what to do instead.
 func refusals() []*cobra.Command {
-	const launcher = `Mobula has no cluster launcher. Create the machines with your own tools, and run "ray start" on each`
+	const launcher = `Mobula has no cluster launcher. Create the machines with your own tools, and run "ray start" on each. "mobula autoscale" can run those tools when work waits`
 	var commands []*cobra.Command
 	for _, r := range []struct {
 		names  []string
