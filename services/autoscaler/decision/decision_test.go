@@ -138,6 +138,17 @@ func TestOnlyIdleNodesOfOwnInstancesAreDrained(t *testing.T) {
 	expect(t, p, o, 63, "drain short tasks, drain busy, drain bundle")
 }
 
+func TestANodeIsNotDrainedWhileItsDemandMayBeStarting(t *testing.T) {
+	t.Parallel()
+	p, o := NewPlanner(), Observation{Groups: []Group{group("g", cpus(1), 9)}, Demands: []Demand{{Count: 1, Resources: cpus(1)}}}
+	o.Instances, o.Nodes = []Instance{{Name: "a", Group: "g"}}, []Node{idleNode("a", cpus(1))}
+	expect(t, p, o, 0, "")
+	o.Demands = nil
+	expect(t, p, o, 100, "") // The round has taken longer than the idle timeout.
+	expect(t, p, o, 159, "")
+	expect(t, p, o, 160, "drain a")
+}
+
 func TestARequestHoldsTheClustersSizeUntilItIsWithdrawn(t *testing.T) {
 	t.Parallel()
 	p, o := NewPlanner(), Observation{Groups: []Group{group("g", cpus(2), 9)}, Requests: []Demand{{Count: 4, Resources: cpus(1)}}}

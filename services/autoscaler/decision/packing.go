@@ -279,7 +279,7 @@ func (p *packing) commit() {
 		case b.member != nil:
 			// A request only keeps the node, so that an idle node goes as soon as the request is withdrawn.
 			if g.kept[b.member] = true; !p.totals {
-				b.member.neededAt = p.now
+				b.member.neededAt, b.member.wanted = p.now, true
 			}
 		default:
 			if used[g]++; used[g] > g.planned {

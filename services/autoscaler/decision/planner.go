@@ -39,6 +39,7 @@ type instanceRecord struct {
 	node   *Node  // in the latest observation; nil if there is none
 
 	neededAt  int64 // when it last had work, or was given demand
+	wanted    bool  // the last decision gave it demand
 	changedAt int64 // when the free resources of its node last changed
 	retry     pause // of its termination
 	// declaration is the group's declaration under which the instance started. It is 0 if the Planner has not seen it start.
@@ -215,10 +216,12 @@ func (in *instanceRecord) trackNode(now int64, n *Node, g *groupRecord) {
 		if !maps.Equal(n.Free, last.Free) {
 			in.changedAt = now
 		}
-		if n.occupied() || last.occupied() || n.Attempts != last.Attempts {
+		// Work that starts during an observation is missing from both the nodes and the demand.
+		if n.occupied() || last.occupied() || n.Attempts != last.Attempts || in.wanted {
 			in.neededAt = now
 		}
 	}
+	in.wanted = false
 }
 
 // trackAbsence updates the record of an instance that has no live node. If a launch turns out to have failed, it says why.
