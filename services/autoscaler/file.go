@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -47,7 +48,7 @@ type File struct {
 	Program        string         `yaml:"program"`
 	StateDir       string         `yaml:"state_dir"`
 	NodeDir        string         `yaml:"node_dir"`
-	MaxStarting    uint16         `yaml:"max_starting"`
+	MaxStarting    natural        `yaml:"max_starting"`
 	Timeouts       timeouts       `yaml:",inline"`
 	Groups         []*fileGroup   `yaml:"groups"`
 
@@ -63,11 +64,11 @@ type timeouts struct {
 // fileGroup is a node group in a File.
 type fileGroup struct {
 	Name      string             `yaml:"name"`
-	Min       int                `yaml:"min"`
-	Max       *int               `yaml:"max"`
-	Priority  int                `yaml:"priority"`
+	Min       natural            `yaml:"min"`
+	Max       *natural           `yaml:"max"`
+	Priority  integer            `yaml:"priority"`
 	CPUs      *float64           `yaml:"cpus"`
-	GPUs      uint16             `yaml:"gpus"`
+	GPUs      natural            `yaml:"gpus"`
 	Memory    string             `yaml:"memory"`
 	Resources map[string]float64 `yaml:"resources"`
 	Labels    map[string]string  `yaml:"labels"`
@@ -76,6 +77,34 @@ type fileGroup struct {
 	Timeouts  timeouts           `yaml:",inline"`
 
 	declared decision.Group // set by check
+}
+
+// natural and integer are whole numbers in a File. For a plain integer type, the YAML library would read 0.5 as 0.
+type (
+	natural uint16
+	integer int32
+)
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (c *natural) UnmarshalYAML(node *yaml.Node) error {
+	n, err := decodeWhole(node, 0, math.MaxUint16)
+	*c = natural(n)
+	return err
+}
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (i *integer) UnmarshalYAML(node *yaml.Node) error {
+	n, err := decodeWhole(node, math.MinInt32, math.MaxInt32)
+	*i = integer(n)
+	return err
+}
+
+func decodeWhole(node *yaml.Node, least, most float64) (float64, error) {
+	var n float64
+	if node.Decode(&n) != nil || n != math.Trunc(n) || n < least || n > most {
+		return 0, fmt.Errorf("line %d: %.40q: want a whole number from %.0f to %.0f", node.Line, node.Value, least, most)
+	}
+	return n, nil
 }
 
 // ReadFile reads and validates a configuration file, and fills in its defaults.
@@ -204,9 +233,9 @@ func checkTimeout(key string, d *time.Duration) error {
 // check validates a group, and sets what it declares.
 func (g *fileGroup) check(f *File) error {
 	switch {
-	case g.Max == nil || *g.Max < 0 || *g.Max > nodesMax:
+	case g.Max == nil || *g.Max > nodesMax:
 		return fmt.Errorf("max: want the greatest number of nodes, at most %d", nodesMax)
-	case g.Min < 0 || g.Min > *g.Max:
+	case g.Min > *g.Max:
 		return fmt.Errorf("min %d: want 0 to max, which is %d", g.Min, *g.Max)
 	case f.Provider == localKind && g.Launch != nil:
 		return errors.New("launch is a key of the command provider")
@@ -216,7 +245,7 @@ func (g *fileGroup) check(f *File) error {
 		return err
 	}
 	g.declared = decision.Group{
-		Name: g.Name, Min: g.Min, Max: *g.Max, Priority: g.Priority, Resources: resources, Labels: memberLabels(g.Name, g.Labels),
+		Name: g.Name, Min: int(g.Min), Max: int(*g.Max), Priority: int(g.Priority), Resources: resources, Labels: memberLabels(g.Name, g.Labels),
 		IdleTimeout:  int64(*cmp.Or(g.Timeouts.Idle, f.Timeouts.Idle, new(defaultIdleTimeout))),
 		StartTimeout: int64(*cmp.Or(g.Timeouts.Start, f.Timeouts.Start, new(defaultStartTimeout))),
 	}
