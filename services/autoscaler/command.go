@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"os"
 	"os/exec"
 	"regexp"
@@ -28,6 +29,8 @@ const (
 	listLag = 30 * time.Second
 	// listBytesMax limits that output.
 	listBytesMax = 16 << 20
+	// loopbackNotice is how long after a launch the status says that the servers are on loopback. The instances may be local containers.
+	loopbackNotice = 10 * time.Minute
 )
 
 var (
@@ -113,7 +116,19 @@ func (p *commandProvider) List(ctx context.Context) (Inventory, error) {
 	if p.listFailure != nil && len(inventory.Instances) > 0 {
 		inventory.Problems = []string{"the list command has failed: " + p.listFailure.Error()}
 	}
+	isNew := func(e entry) bool { return time.Since(e.Launched) < loopbackNotice }
+	if servers := p.tickets.current.servers; onLoopback(servers) && slices.ContainsFunc(p.ledger.entries(), isNew) {
+		inventory.Problems = append(inventory.Problems, "instances on other machines cannot join "+servers+": if you have such instances, give the server another --listen")
+	}
 	return inventory, nil
+}
+
+// onLoopback reports whether all of some comma-separated addresses can be reached only from this machine.
+func onLoopback(addresses string) bool {
+	return !slices.ContainsFunc(strings.Split(addresses, ","), func(address string) bool {
+		host, _, _ := net.SplitHostPort(address) // After an error, host is empty.
+		return host != "localhost" && !net.ParseIP(host).IsLoopback()
+	})
 }
 
 // isAbsent reports whether the list command has shown that an instance does not exist.

@@ -112,6 +112,23 @@ groups: [{name: g, cpus: 1, max: 9}]`, "")
 	}
 }
 
+func TestServersOnLoopbackAreAProblemForNewInstances(t *testing.T) {
+	t.Parallel()
+	p, ok := mustOpen(t, t.TempDir(), commandFile+", launch: ['true', '{join}']}", "").(*commandProvider)
+	if !ok {
+		t.Fatal("the file has another provider")
+	}
+	if err := p.Launch(t.Context(), "g", 1); err != nil {
+		t.Fatal(err)
+	}
+	for servers, problems := range map[string]int{"127.0.0.1:1,[::1]:1,localhost:1": 1, "127.0.0.1:1,10.0.0.1:1": 0, "head:1": 0, "": 0} {
+		p.tickets.current.servers = servers
+		if inventory, err := p.List(t.Context()); err != nil || len(inventory.Problems) != problems {
+			t.Errorf("with the servers %q, the problems are %q, %v", servers, inventory.Problems, err)
+		}
+	}
+}
+
 func TestACommandThatHangsIsKilled(t *testing.T) {
 	t.Parallel()
 	p := mustOpen(t, t.TempDir(), commandFile+", launch: [sh, -c, 'sleep 1000; :', '{join}']}\ncommand_timeout: 1s", "")
