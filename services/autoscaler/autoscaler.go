@@ -120,7 +120,7 @@ func (s *scaler) loop(ctx context.Context) {
 			pause = retry.Next()
 		default:
 			retry.Reset()
-			d := s.planner.Decide(o)
+			d := s.decide(o)
 			if s.board.show(o, d, problems); s.cfg.RemoveNodes && len(o.Instances) == 0 {
 				return
 			}
@@ -151,6 +151,19 @@ func (s *scaler) observe(ctx context.Context) (decision.Observation, []string, e
 		o.Groups = append(o.Groups, g)
 	}
 	return o, append(problems, inventory.Problems...), err
+}
+
+// decide returns the planner's decision. With RemoveNodes, it gives the user's reason, because the planner knows only a maximum of 0.
+func (s *scaler) decide(o decision.Observation) decision.Decision {
+	d := s.planner.Decide(o)
+	if s.cfg.RemoveNodes {
+		for _, removals := range [][]decision.Removal{d.Drain, d.Terminate} {
+			for i := range removals {
+				removals[i].Reason = "all nodes are being removed"
+			}
+		}
+	}
+	return d
 }
 
 func (s *scaler) launch(ctx context.Context, d decision.Decision) {

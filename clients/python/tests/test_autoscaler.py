@@ -131,7 +131,7 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     assert second.wait(120) == 0
     eventually(lambda: scaled.status().get("state") == "stopped", "the status says that it has stopped")
     mobula.kill(actor)
-    assert "because the group's maximum is 0" in scaled.run("autoscale", "--config", scaled.config, "--remove-nodes")
+    assert "because all nodes are being removed" in scaled.run("autoscale", "--config", scaled.config, "--remove-nodes")
     assert scaled.instances() == []
     assert not list(Path(scaled.head).glob("mobula-*"))
 
@@ -144,10 +144,10 @@ def test_a_requested_node_is_replaced_when_it_is_preempted(scaled: Scaled, tmp_p
     )
     sdk.request_resources(bundles=[{"CPU": 1, "object_store_memory": 1}, {}], bundle_label_selectors=[{"zone": "!b"}, {}])
     (first,) = eventually(members, "the requested node joins")
+    (pid,) = eventually(lambda: [instance["pid"] for instance in scaled.instances() if "pid" in instance], "its process is recorded")
     task = hold.remote(tmp_path)
     eventually((tmp_path / "begun").exists, "the task begins")
-    (instance,) = scaled.instances()
-    os.kill(instance["pid"], signal.SIGTERM)
+    os.kill(pid, signal.SIGTERM)
     eventually(lambda: members() - {first}, "another node replaces the one that drains")
     (tmp_path / "released").touch()
     assert mobula.get(task, timeout=120) == "finished"
