@@ -19,7 +19,7 @@ Object = dict[str, Any]
 
 
 def template(values: Object, release: str = "demo") -> subprocess.CompletedProcess[str]:
-    command = ["helm", "template", release, str(CHART), "--namespace=team", "--values=-"]
+    command = ["helm", "template", release, str(CHART), "--namespace=team", "--kube-version=1.27.0", "--values=-"]
     return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, timeout=120, check=False)
 
 
