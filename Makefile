@@ -116,8 +116,6 @@ lint: .bin/buf.built .bin/lint.built ## Check style and correctness without runn
 	@.bin/buf lint
 	@.bin/buf format -d --exit-code
 	@tools/buf-breaking.sh "$(PROTO_BASE)"
-	@echo "==> build for darwin"
-	@GOOS=darwin CGO_ENABLED=0 $(FAST_GO) go build ./...
 
 .PHONY: build
 build: ## Build bin/mobula.
@@ -371,7 +369,7 @@ check: ## Run the linters, type checkers, generated-code checks, API comparison,
 	@echo "==> all checks passed"
 
 .PHONY: slow
-slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modules/.built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, Python 3.11 to 3.14, programs from PyPI, a build for linux/arm64.
+slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modules/.built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, Python 3.11 to 3.14, programs from PyPI, builds for linux/arm64 and macOS.
 	@echo "==> go test -race"
 	@go test -race -timeout 60m $(PKG)
 	@echo "==> run 5,000 jobs on two nodes"
@@ -403,6 +401,8 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@$(MAKE) --no-print-directory release-test
 	@echo "==> build for linux/arm64"
 	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 go build ./...
+	@echo "==> build for darwin"
+	@GOOS=darwin CGO_ENABLED=0 $(FAST_GO) go build ./...
 
 .PHONY: scenarios
 scenarios: python ## Run the failure scenarios, and write docs/scenarios.md.
