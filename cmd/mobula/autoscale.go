@@ -55,6 +55,9 @@ func (o *autoscaleOptions) run(cmd *cobra.Command, _ []string) error {
 	if o.config == "" {
 		return &usageError{err: errors.New("name the configuration file with --config"), command: cmd.CommandPath()}
 	}
+	if o.check && o.remove {
+		return &usageError{err: errors.New("--check cannot be combined with --remove-nodes"), command: cmd.CommandPath()}
+	}
 	file, err := autoscaler.ReadFile(o.config)
 	if err != nil {
 		return err

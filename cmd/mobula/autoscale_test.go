@@ -29,6 +29,7 @@ func TestAutoscaleSaysWhatItCannotDo(t *testing.T) {
 	}
 	want(0, "is valid", "autoscale", "--check", "--config", "../../deploy/slurm/autoscaler.yaml")
 	want(2, "name the configuration file", "autoscale")
+	want(2, "cannot be combined", "autoscale", "--check", "--remove-nodes", "--config", "../../deploy/slurm/autoscaler.yaml")
 	want(2, "give --cpus or --bundles", "autoscale", "request")
 	want(2, "want a JSON array", "autoscale", "request", "--bundles", "GPU=1")
 	want(1, "this is not a pod", "ray", "kuberay-autoscaler", "--cluster-name=a", "--cluster-namespace=b")
