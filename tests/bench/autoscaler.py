@@ -6,6 +6,7 @@ The head has no CPU. Each round submits one task to a cluster without other node
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import statistics
 import subprocess
@@ -26,17 +27,16 @@ def now() -> float:
     return time.time()
 
 
-def measure(rounds: int) -> list[float]:
+def measure(rounds: int, ledger: Path) -> list[float]:
     seconds = []
     for _ in range(rounds):
         submitted = time.time()
         seconds.append(mobula.get(now.remote(), timeout=60) - submitted)
         deadline = time.monotonic() + 60
-        while sum(node["Alive"] for node in mobula.nodes()) > 1:
+        while json.loads(ledger.read_text())["instances"]:
             if time.monotonic() > deadline:
                 raise TimeoutError("the idle node was not removed")
             time.sleep(0.1)
-        time.sleep(0.3)  # The instance is terminated after its node has left.
     return seconds
 
 
@@ -52,7 +52,7 @@ def main() -> None:
         autoscaler = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         try:
             mobula.init(cluster.address, log_to_driver=False)
-            seconds = measure(rounds)
+            seconds = measure(rounds, Path(f"{config}.state", "instances.json"))
         finally:
             autoscaler.terminate()
             autoscaler.wait()
