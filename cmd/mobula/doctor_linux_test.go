@@ -74,7 +74,7 @@ func TestDoctorFindsTheProblemsOfItsEnvironment(t *testing.T) {
 func TestDoctorAsksPythonAndCreatesNoDirectory(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip(err)
+		t.Skip("it needs python3 on PATH")
 	}
 	modules := t.TempDir()
 	if err := os.WriteFile(filepath.Join(modules, "mobula.py"), []byte("print('noise', end='')\nraise ImportError('it is broken')\n"), 0o600); err != nil {

@@ -55,7 +55,7 @@ func TestMain(m *testing.M) {
 func tool(t *testing.T, name string) string {
 	t.Helper()
 	if *tools == "" {
-		t.Skip("it needs -tools")
+		t.Skip("it needs Prometheus and systemd-analyze: run make deploy-test")
 	}
 	return filepath.Join(*tools, "usr", "bin", name)
 }
