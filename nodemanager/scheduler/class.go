@@ -78,9 +78,10 @@ type Class struct {
 	since           int64 // when the class last dispatched a task, or started to wait
 	blockedReported bool  // BlockedByReservations was emitted
 
-	mean  int64 // moving average of run times in nanoseconds, times 8
-	runs  int64
-	depth int // the most tasks that a lane may have
+	mean         int64 // moving average of run times in nanoseconds, times 8
+	runs         int64
+	depth        int // how many tasks fit into PipelineTargetNs
+	backlogDepth int // how many tasks fit into BacklogPipelineNs
 
 	noPipeline bool // never more than one task in a lane
 	atLimit    bool // the last attempt to get a worker found MaxWorkers reached
@@ -115,7 +116,7 @@ func (c *Class) Infeasible() bool { return c.infeasible }
 // MeanRunNs returns the moving average of run times in nanoseconds, or 0 if no task has run.
 func (c *Class) MeanRunNs() int64 { return c.mean / 8 }
 
-// Depth returns how many tasks a lane of the class may currently have, including the running one.
+// Depth returns how many tasks a lane of the class may have while its queue is short, including the running one.
 func (c *Class) Depth() int { return c.depth }
 
 // maxRun bounds the run time that a worker may report, in nanoseconds, so that a wrong clock cannot overflow the average.
@@ -140,7 +141,8 @@ func (c *Class) observe(run int64, cfg *Config) {
 	if c.runs < 30 {
 		limit = min(limit, 1<<c.runs)
 	}
-	c.depth = max(1, int(min(int64(limit), cfg.PipelineTargetNs*8/max(1, c.mean))))
+	fitting := func(ns int64) int { return max(1, int(min(int64(limit), ns*8/max(1, c.mean)))) }
+	c.depth, c.backlogDepth = fitting(cfg.PipelineTargetNs), fitting(cfg.BacklogPipelineNs)
 }
 
 // Job is the unit of fairness, and owns classes and workers. It corresponds to one session of a driver. A detached actor that outlives

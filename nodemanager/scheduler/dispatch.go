@@ -57,6 +57,9 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if c.queue.n > 0 {
 		c.since = min(c.since, now)
 		s.wakeAt(c.since + c.blockedAfter())
+		if s.active > 1 {
+			s.shortenPipelines(now)
+		}
 	}
 }
 

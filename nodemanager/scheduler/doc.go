@@ -33,6 +33,8 @@
 // RevokeAfterNs, its lane gets no more tasks. The tasks behind the head are revoked (effect Revoke), so that they can run in another
 // lane.
 //
+// A class with a long queue gets longer pipelines (BacklogPipelineNs) while no other class waits. They are revoked as soon as one does.
+//
 // # Fairness
 //
 // The job with the lowest dominant share goes first. The dominant share is the largest fraction of any one resource that the job's lanes

@@ -212,7 +212,7 @@ func (s *Scheduler) Returned(t *Task, returned []*Task, now int64) {
 		return
 	}
 	s.takeBack(l, returned, now)
-	s.offer(l)
+	s.offer(l, now)
 	s.dispatch(now)
 	s.fill(l.class, now)
 }
@@ -226,7 +226,7 @@ func (s *Scheduler) Unblocked(t *Task, now int64) bool {
 	t.state = Dispatched
 	s.reacquireCPU(t.lane)
 	t.lane.headSince = now
-	s.offer(t.lane)
+	s.offer(t.lane, now)
 	return true
 }
 

@@ -31,6 +31,7 @@ type Lane struct {
 	state       laneState
 	cpuReleased bool // its CPUs are released because its work is blocked
 	revoking    bool // a Revoke is outstanding
+	long        bool // its newest task exceeded the depth of its class; see laneLimit
 	tasks       taskList
 	headSince   int64         // when the current head became the head, in nanoseconds
 	at          [places]int32 // position in each laneSet, counted from 1; 0 means not in the set
@@ -93,6 +94,7 @@ func (s *Scheduler) assign(l *Lane, now int64) {
 	s.dequeue(t)
 	t.state, t.lane, c.since = Dispatched, l, now
 	l.tasks.pushBack(t)
+	l.long = l.tasks.n > c.depth
 	l.worker.served = true
 	switch l.tasks.n {
 	case 1:
@@ -123,16 +125,16 @@ func (s *Scheduler) fillNewLanes(now int64) {
 		}
 	}
 	for _, l := range s.newLanes {
-		s.offer(l)
+		s.offer(l, now)
 	}
 	s.newLanes = s.newLanes[:0]
 }
 
 // offer adds a lane to its class's notFull set if the lane is at least half empty. Refilling half a pipeline at a time results in fewer
 // and fuller frames.
-func (s *Scheduler) offer(l *Lane) {
+func (s *Scheduler) offer(l *Lane, now int64) {
 	c := l.class
-	if c.depth > 1 && l.tasks.n <= c.depth/2 && l.acceptsTasks() {
+	if limit := s.laneLimit(c, now); limit > 1 && l.tasks.n <= limit/2 && l.acceptsTasks() {
 		c.notFull.add(l)
 	}
 }
@@ -156,7 +158,7 @@ func (s *Scheduler) pipeline(c *Class, now int64) {
 			c.cursor = 0
 		}
 		l := c.notFull.lanes[c.cursor]
-		if l.tasks.n >= c.depth || !l.acceptsTasks() || s.overdue(l, now) {
+		if l.tasks.n >= s.laneLimit(c, now) || !l.acceptsTasks() || s.overdue(l, now) {
 			c.notFull.remove(l)
 			continue
 		}
@@ -191,7 +193,7 @@ func (s *Scheduler) refillOrClose(l *Lane, now int64) {
 		s.assign(l, now)
 		s.notePassedOver(c, now)
 	}
-	s.offer(l)
+	s.offer(l, now)
 	s.fill(c, now)
 }
 

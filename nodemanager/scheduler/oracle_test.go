@@ -254,7 +254,14 @@ func (o *oracle) dispatched(e Effect) {
 // pipelined checks that a task of a class may stand behind what a lane has.
 func (o *oracle) pipelined(l *laneModel, c *Class) {
 	o.t.Helper()
-	depth := max(1, int(time.Millisecond)/max(1, int(c.MeanRunNs())))
+	mean := max(1, int(c.MeanRunNs()))
+	depth, alone := max(1, int(time.Millisecond)/mean), true
+	for other, queue := range o.queues {
+		alone = alone && (other == c || len(queue) == 0 || other.Infeasible())
+	}
+	if alone {
+		depth = max(depth, min(int(8*time.Millisecond)/mean, len(o.queues[c])/2))
+	}
 	switch {
 	case l.actor || l.blocked || c.noPipeline || l.lane.Class() != c:
 		o.t.Fatalf("lane takes no tasks")

@@ -35,6 +35,8 @@ type Config struct {
 	WarmWorkers int
 	// PipelineTargetNs is how much work a lane may have, estimated from the mean run time of its class; default 1 ms.
 	PipelineTargetNs int64
+	// BacklogPipelineNs replaces PipelineTargetNs for a class that has a long queue and no competitor; default 8 ms.
+	BacklogPipelineNs int64
 	// MaxDepth bounds the tasks of a lane; default 256.
 	MaxDepth int
 	// RevokeAfterNs is how long a head may run before the tasks behind it are revoked; default 10 ms.
@@ -62,6 +64,7 @@ func (c *Config) defaults() {
 	set(&c.IdleGroups, 4)
 	set(&c.WarmWorkers, 1)
 	set(&c.PipelineTargetNs, millisecond)
+	set(&c.BacklogPipelineNs, 8*millisecond)
 	set(&c.MaxDepth, 256)
 	set(&c.RevokeAfterNs, 10*millisecond)
 	set(&c.MaxZeroResourceLanes, 1000)
@@ -88,13 +91,14 @@ func (c *Config) validate() error {
 		{"PipelineTargetNs", c.PipelineTargetNs}, {"MaxDepth", int64(c.MaxDepth)}, {"RevokeAfterNs", c.RevokeAfterNs},
 		{"MaxZeroResourceLanes", int64(c.MaxZeroResourceLanes)}, {"IdleGroups", int64(c.IdleGroups)},
 		{"SpillbackAfterNs", c.SpillbackAfterNs}, {"SpillbackEveryNs", c.SpillbackEveryNs}, {"OverdueCheckNs", c.OverdueCheckNs},
+		{"BacklogPipelineNs", c.BacklogPipelineNs},
 	} {
 		if f.value < 0 {
 			return fmt.Errorf("scheduler config: %s is negative", f.name)
 		}
 	}
-	if c.PipelineTargetNs > 60*minute {
-		return fmt.Errorf("scheduler config: PipelineTargetNs %d is above an hour", c.PipelineTargetNs)
+	if longest := max(c.PipelineTargetNs, c.BacklogPipelineNs); longest > 60*minute {
+		return fmt.Errorf("scheduler config: a pipeline of %d ns is above an hour", longest)
 	}
 	return nil
 }
@@ -188,14 +192,15 @@ type Scheduler struct {
 	cfg    Config
 	ledger *resource.Ledger
 
-	jobs      []*Job // oldest first
-	ring      list[Job, *Job]
-	active    int // number of classes with queued tasks
-	pipelined laneSet
-	idle      list[Worker, *Worker] // workers without lanes, longest idle first
-	newLanes  []*Lane               // lanes that the current event has opened
-	reserve   reservation
-	minUsed   float64 // a job that enters the ring is charged at least this usage
+	jobs       []*Job // oldest first
+	ring       list[Job, *Job]
+	active     int   // number of classes with queued tasks
+	shortUntil int64 // no pipeline is long before this time; see laneLimit
+	pipelined  laneSet
+	idle       list[Worker, *Worker] // workers without lanes, longest idle first
+	newLanes   []*Lane               // lanes that the current event has opened
+	reserve    reservation
+	minUsed    float64 // a job that enters the ring is charged at least this usage
 
 	spillback bool     // tasks may be forwarded to other nodes
 	watched   []*Class // classes that may have a backlog; empty unless spillback is enabled
