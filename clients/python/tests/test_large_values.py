@@ -38,6 +38,16 @@ def test_a_large_value_is_decoded_with_few_collections(threshold: tuple[int, ...
     assert gc.get_threshold() == threshold
 
 
+def test_no_collection_runs_between_the_values_of_a_list(threshold: tuple[int, ...]) -> None:
+    value = [[i] for i in range(5_000)]
+    stored = [(*_values.pack(value)[:4], None)] * 50
+    before = gc.get_stats()[0]["collections"]
+    decoded = _values.unpack_all(stored)
+    assert gc.get_stats()[0]["collections"] - before < 20  # one for each value otherwise
+    assert decoded == [value] * 50
+    assert gc.get_threshold() == threshold
+
+
 def test_the_threshold_is_restored_after_an_error(threshold: tuple[int, ...]) -> None:
     with pytest.raises(ZeroDivisionError):
         collector.deferred(lambda: 1 / 0)

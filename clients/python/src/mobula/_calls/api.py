@@ -93,7 +93,7 @@ def _get_list(s: Session, ids: list[bytes], timeout: float | None) -> list[Any]:
     values: list[Any] = []
 
     def unpack(stored: list[Stored]) -> None:
-        values.extend([_values.unpack(v.format, v.meta, v.buffers, v.refs) for v in stored[len(values) :]])
+        values.extend(_values.unpack_all(stored[len(values) :]))
 
     stored = s.get(ids, timeout, meanwhile=unpack if timeout is None else None)
     if stored[-1].format == _values.ERROR:

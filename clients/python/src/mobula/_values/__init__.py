@@ -21,7 +21,7 @@ from mobula import _task_error
 from mobula._values.kinds import deregister_serializer, is_plain_array, register_serializer
 from mobula._values.packed import ERROR, ID_BYTES, MSGPACK, PICKLE5, Packed
 from mobula._values.pickling import dumps, try_dumps
-from mobula._values.read import unpack, unpack_args
+from mobula._values.read import unpack, unpack_all, unpack_args
 from mobula._values.refs import collect_ref, load_ref, ref_at, ref_hooks, session_hooks
 from mobula._values.write import pack, pack_args, pack_definition
 
@@ -49,6 +49,7 @@ __all__ = [
     "session_hooks",
     "try_dumps",
     "unpack",
+    "unpack_all",
     "unpack_args",
 ]
 

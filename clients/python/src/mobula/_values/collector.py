@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import os
+import threading
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -19,16 +20,27 @@ RAISED = 1_000_003
 _usual = gc.get_threshold()[0]
 
 
+class _Thread(threading.local):
+    deferring = False
+
+
+_thread = _Thread()
+
+
 def deferred(decode: Callable[[], T]) -> T:
-    """Returns the result of decode, and defers the collector meanwhile. If calls overlap, the first call that returns restores the threshold."""
+    """Returns the result of decode, and defers the collector meanwhile. If threads overlap, the first that returns restores the threshold."""
     global _usual
+    if _thread.deferring:
+        return decode()
     try:
+        _thread.deferring = True
         threshold = gc.get_threshold()[0]
         if 0 < threshold < RAISED:  # 0 turns the collector off
             _usual = threshold
             gc.set_threshold(RAISED)
         return decode()
     finally:
+        _thread.deferring = False
         _restore()
 
 

@@ -37,6 +37,15 @@ def unpack(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[
     raise msgpack.FormatError(f"a value of format {format}, which this version does not know")
 
 
+def unpack_all(stored: Sequence[tuple[int, Buffer, Sequence[Buffer], Sequence[bytes], object]]) -> list[object]:
+    """Unpack values whose first fields are the arguments of `unpack`. The garbage collector also stays deferred between large values."""
+
+    def each() -> list[object]:
+        return [unpack(format, meta, buffers, refs) for format, meta, buffers, refs, _ in stored]
+
+    return collector.deferred(each) if len(stored) > 1 and len(stored[0][1]) >= _LARGE else each()
+
+
 def unpack_args(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> list[object]:
     """Return the arguments of a call as a list of the caller's own, None where a resolved ref belongs."""
     args = unpack(format, meta, buffers, refs)
