@@ -56,7 +56,7 @@ def make_pipe(module: ModuleType, sock: socket.socket | None = None, data: bytes
         def __init__(self) -> None:
             self.sock, self._fd = sock, -1 if sock is None else sock.fileno()
             self.data, self.at, self.out, self.out_bytes = data, at, [], 0
-            self._lock, self._write_lock = Lock(), Lock()
+            self._lock, self._write_lock, self.wait_ms = Lock(), Lock(), -1
             self._tail = b"busy" if sock is None else None
             self._sent, self._files_out, self._got = [], [], []
             self._buffer = bytearray(1000)
@@ -102,8 +102,9 @@ def make_session(module: ModuleType, data: bytes = b"", at: int = 0) -> Any:
         def _fire(self, key: bytes) -> None:
             self.log.append(("fire", key, self._callbacks.pop(key)))
 
-        def _consume(self, size: int) -> None:
+        def _consume(self, size: int) -> bool:
             self.log.append(("consume", size))
+            return False
 
         def _await_credit(self, size: int) -> None:
             self.log.append(("credit", size))
@@ -620,6 +621,11 @@ def test_nothing_leaks() -> None:
         refs = _fast.make_refs(_fast.Ref, list(s._values), s)
         _fast.unique_ids(refs[::-1], _fast.Ref)
         _fast.done_frame(1 << 40, 1, b"meta", 1 << 30)
+        for value in (None, 1 << 40, 1 << 70, 0.5, "text é", "\ud800", b"bytes", []):
+            _fast.decode_scalar(_fast.encode_scalar(value))
+            _fast.encode_arguments((1000, refs[0], value), _fast.Ref)
+        for meta in (b"\x92\xa2ab\xcd\x10\0", b"\x92\xa2ab\xa1\xff", b"\x92\xa2ab", b"\x91\xa2ab\0"):
+            _fast.decode_arguments(b"\x08\x01\x12%c%b" % (len(meta), meta))
         _fast.first_ready(s._values, _fast.ref_ids(refs, _fast.Ref), 5)
         s._hold_new(_fast.split_ids(b"".join(oid(n) for n in range(100, 120))), False, [b"frame"])
         s._hold_new([oid(100), oid(300)], False, [])

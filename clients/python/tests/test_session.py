@@ -864,7 +864,7 @@ def test_a_task_that_waits_releases_its_cpu_and_returns_the_tasks_queued_behind_
     for handle, lane in ((1, 1), (2, 1), (3, 9), (4, 1)):
         node.execute(handle, lane)
     running = worker.work.next_execute()
-    worker.work.running(running)
+    worker.work.running[threading.get_ident()] = running
     oid = submit(worker, parent=1)
     node.expect(_wire.SUBMIT, pb.Submit)
     worker.read_ready()
@@ -880,14 +880,14 @@ def test_a_task_that_waits_releases_its_cpu_and_returns_the_tasks_queued_behind_
     assert node.expect(_wire.UNBLOCKED, pb.Unblocked) == pb.Unblocked(handle=1)
     assert worker.work.next_execute().handle == 3
     worker.get([oid])  # what is here makes nobody wait
-    worker.work.running(None)
+    worker.work.running.clear()
 
 
 def test_a_task_keeps_its_cpu_while_its_code_is_fetched(node, worker):
     node.template()
     node.execute(1)
     running = worker.work.next_execute()
-    worker.work.running(running)
+    worker.work.running[threading.get_ident()] = running
     definition = submit(worker)
     node.expect(_wire.SUBMIT, pb.Submit)
     loaded = Background(lambda: load(worker, task_pb2.Template(definition=definition)))
@@ -905,7 +905,7 @@ def test_a_task_says_no_more_for_what_it_waits_once_several_threads_wait(node, w
     a, b = submit(worker), submit(worker)
 
     def get(oid):
-        worker.work.running(running)
+        worker.work.running[threading.get_ident()] = running
         return worker.get([oid], SECONDS)
 
     waits = [Background(lambda oid=oid: get(oid)) for oid in (a, b)]
@@ -923,7 +923,7 @@ def test_a_task_says_no_more_for_what_it_waits_once_several_threads_wait(node, w
 def test_a_thread_that_a_task_has_started_waits_in_its_name(node, worker):
     node.template()
     node.execute(1)
-    worker.work.running(worker.work.next_execute())
+    worker.work.running[threading.get_ident()] = worker.work.next_execute()
     oid = submit(worker)
     waits = Background(lambda: worker.get([oid], SECONDS))
     node.expect(_wire.SUBMIT, pb.Submit)
@@ -932,7 +932,7 @@ def test_a_thread_that_a_task_has_started_waits_in_its_name(node, worker):
     waits.result()
     worker.flush()
     assert node.expect(_wire.UNBLOCKED, pb.Unblocked).handle == 1
-    worker.work.running(None)
+    worker.work.running.clear()
 
 
 def test_revoked_tasks_are_given_back(node, worker):
@@ -995,7 +995,7 @@ def test_a_signal_interrupts_the_task_that_is_cancelled(node, worker):
 def test_a_cancelled_task_is_interrupted_in_its_get(node, worker):
     node.template()
     node.execute(1)
-    worker.work.running(worker.work.next_execute())
+    worker.work.running[threading.get_ident()] = worker.work.next_execute()
     oid = submit(worker)
 
     def control(message):
@@ -1013,7 +1013,7 @@ def test_a_cancelled_task_is_interrupted_in_its_get(node, worker):
         worker.get([oid], SECONDS)
     node_side.result()
     worker.work.control = None
-    worker.work.running(None)
+    worker.work.running.clear()
     worker.flush()
     assert node.expect(_wire.UNBLOCKED, pb.Unblocked).handle == 1
     assert worker._leader is None

@@ -53,6 +53,7 @@ typedef struct {
     PyObject *data;       /* bytes that were read, handled up to at */
     long long at, out_bytes;
     int fd;
+    int wait_ms; /* how long a read waits for the first byte; -1 is no limit */
     char fresh; /* whether data may have whole frames that were not handled */
 } Pipe;
 
@@ -140,7 +141,18 @@ unsigned char *put_header(unsigned char *p, Py_ssize_t size, int kind);
 unsigned char *put_varint(unsigned char *p, uint64_t n);
 PyObject *done_frame(PyObject *module, PyObject *args);
 
-/* results.c: methods of Core. */
+/* refs.c: returns the id of a ref, borrowed. Returns NULL, without raising, for anything else. */
+PyObject *id_of_ref(PyObject *object);
+
+/* scalars.c: functions of the module. */
+PyObject *encode_scalar(PyObject *module, PyObject *value);
+PyObject *decode_scalar(PyObject *module, PyObject *meta);
+PyObject *encode_arguments(PyObject *module, PyObject *const *given, Py_ssize_t count);
+PyObject *decode_arguments(PyObject *module, PyObject *encoded);
+
+/* results.c: reads a varint. */
+bool get_varint(const unsigned char *data, Py_ssize_t *at, Py_ssize_t stop, uint64_t *n);
+/* Methods of Core. */
 PyObject *core_dispatch(PyObject *op, PyObject *none);
 PyObject *core_tell(PyObject *op, PyObject *key);
 PyObject *core_lead_for(PyObject *op, PyObject *oid);

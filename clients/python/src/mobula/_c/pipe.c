@@ -2,6 +2,7 @@
 #include "fast.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <sys/socket.h>
 
 #ifndef MSG_NOSIGNAL
@@ -19,6 +20,7 @@ static PyMemberDef pipe_members[] = {
     {"at", T_LONGLONG, offsetof(Pipe, at), 0, NULL},
     {"out_bytes", T_LONGLONG, offsetof(Pipe, out_bytes), 0, NULL},
     {"_fd", T_INT, offsetof(Pipe, fd), 0, NULL},
+    {"wait_ms", T_INT, offsetof(Pipe, wait_ms), 0, NULL},
     {"fresh", T_BOOL, offsetof(Pipe, fresh), 0, NULL},
     {NULL, 0, 0, 0, NULL},
 };
@@ -155,6 +157,16 @@ static int take(Pipe *pipe, ssize_t count)
     return 0;
 }
 
+/* Is recvmsg, but waits in poll. Linux wakes a thread that waits in recvmsg also when its peer reads, which doubles the wake-ups of a call. */
+static ssize_t await_message(int fd, int wait_ms, struct msghdr *message, int flags)
+{
+    struct pollfd input = {.fd = fd, .events = POLLIN};
+    int ready = flags & MSG_DONTWAIT || fd < 0 ? 1 : poll(&input, 1, wait_ms);
+    if (ready == 0)
+        errno = EAGAIN;
+    return ready > 0 ? recvmsg(fd, message, flags) : -1;
+}
+
 int receive(Pipe *pipe, int flags)
 {
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(FILES_MAX * sizeof(int))];
@@ -167,7 +179,7 @@ int receive(Pipe *pipe, int flags)
         part = (struct iovec){PyByteArray_AsString(pipe->buffer), (size_t)PyByteArray_Size(pipe->buffer)};
         message = (struct msghdr){.msg_iov = &part, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
         Py_BEGIN_ALLOW_THREADS
-        count = recvmsg(pipe->fd, &message, flags);
+        count = await_message(pipe->fd, pipe->wait_ms, &message, flags);
         Py_END_ALLOW_THREADS
         if (count < 0 && errno == EINTR && PyErr_CheckSignals() < 0)
             return -1;

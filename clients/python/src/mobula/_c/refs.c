@@ -247,7 +247,17 @@ static PyObject *split_ids(PyObject *Py_UNUSED(module), PyObject *joined)
     return ids;
 }
 
+PyObject *id_of_ref(PyObject *object)
+{
+    PyObject *id = PyObject_TypeCheck(object, ref_type) ? ((Ref *)object)->id : NULL;
+    return id != NULL && PyBytes_Check(id) && PyBytes_Size(id) == OBJECT_ID ? id : NULL;
+}
+
 PyMethodDef ref_functions[] = {
+    {"encode_scalar", encode_scalar, METH_O, PyDoc_STR("Returns the portable form of a scalar, or None.")},
+    {"decode_scalar", decode_scalar, METH_O, PyDoc_STR("Returns the scalar of a portable form, or Ellipsis.")},
+    {"encode_arguments", (PyCFunction)(void (*)(void))encode_arguments, METH_FASTCALL, PyDoc_STR("Encodes arguments that are scalars and refs, or returns None.")},
+    {"decode_arguments", decode_arguments, METH_O, PyDoc_STR("Returns the arguments in an encoded value if all are scalars, or None.")},
     {"make_refs", make_refs, METH_VARARGS, PyDoc_STR("Makes refs of a class of ids that a session holds already.")},
     {"ref_ids", ref_ids, METH_VARARGS, PyDoc_STR("Returns the ids of a list of refs of exactly one class; None when it is not that.")},
     {"unique_ids", unique_ids, METH_VARARGS, PyDoc_STR("Returns the ids of a list of refs of exactly one class, none twice; None when it is not that.")},

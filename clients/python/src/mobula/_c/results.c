@@ -2,7 +2,7 @@
 #include "fast.h"
 
 /* Reads a varint of up to 64 bits from [*at, stop) and moves *at behind it; false when it is cut off or longer. */
-static bool get_varint(const unsigned char *data, Py_ssize_t *at, Py_ssize_t stop, uint64_t *n)
+bool get_varint(const unsigned char *data, Py_ssize_t *at, Py_ssize_t stop, uint64_t *n)
 {
     *n = 0;
     for (int shift = 0; shift < 64 && *at < stop; shift += 7) {
@@ -162,18 +162,19 @@ static int dispatch(Core *self, const unsigned char *data, Py_ssize_t end, Py_ss
     return 0;
 }
 
-/* What dispatch leaves, whatever has been raised, which stays raised: the credit for what was consumed. */
+/* Counts the bytes of the results that dispatch has handled. What was raised stays raised. */
 static int consume(Core *self, long long consumed)
 {
     PyObject *type, *value, *traceback;
     PyErr_Fetch(&type, &value, &traceback);
-    self->news = 1;
-    PyObject *n = PyLong_FromLongLong(consumed), *none = n == NULL ? NULL : PyObject_CallMethodObjArgs((PyObject *)self, s__consume, n, NULL);
-    Py_XDECREF(none);
+    PyObject *n = PyLong_FromLongLong(consumed), *granted = n == NULL ? NULL : PyObject_CallMethodObjArgs((PyObject *)self, s__consume, n, NULL);
+    if (granted != Py_False)
+        self->news = 1;
+    Py_XDECREF(granted);
     Py_XDECREF(n);
     if (type != NULL)
         PyErr_Restore(type, value, traceback);
-    return type != NULL || none == NULL ? -1 : 0;
+    return type != NULL || granted == NULL ? -1 : 0;
 }
 
 /* Handles all whole frames that were received. Needs the lock and the lead. */

@@ -14,7 +14,8 @@ from mobula._calls.streams import ObjectRefGenerator
 from mobula._calls.tracing import begin_submit
 from mobula._session.process import current, process
 from mobula._wire import tags
-from mobula._wire.frames import interrupts, varint
+from mobula._wire.frames import NO_ARGUMENTS, interrupts, varint
+from mobula._wire.hot import encode_arguments
 
 if TYPE_CHECKING:
     from mobula._gen import task_pb2
@@ -51,10 +52,9 @@ _GENERATOR = 0x20 | 0x200  # flags of code objects: generator, async generator
 _COROUTINE = 0x80
 
 
-_CHILD = b"%b%b" + tags.SUBMIT_PARENT + b"%b"
-"""The fields of a call inside a task: the common fields, the encoded call site, and the parent task's handle."""
-
-_OF_ACTOR = b"%b" + tags.SUBMIT_ACTOR_ID + tags.TASK_ID + b"%b"
+_ACTOR_ID = tags.SUBMIT_ACTOR_ID + tags.TASK_ID
+_no_arguments = tags.SUBMIT_ARGS + varint(len(NO_ARGUMENTS)) + NO_ARGUMENTS, False
+"""What `encode_arguments` returns for a call without arguments. This shortcut also works without the loops in C."""
 
 CONNECT = "<connect>"
 """A function that every module has and that does nothing. A driver calls it to check the contract of the whole module."""
@@ -77,18 +77,10 @@ def _flags(function: Any) -> int:
     return code.co_flags if isinstance(code, CodeType) else 0
 
 
-def _no_arguments(template: int) -> bytes:
-    """Returns the encoded template and args fields of a Submit without arguments."""
-    from mobula._session.shared_types import encode_value
-
-    value = encode_value(_values.pack_args((), {})[0])
-    return b"".join((tags.SUBMIT_TEMPLATE, varint(template), tags.SUBMIT_ARGS, varint(len(value)), value))
-
-
 class Call:
     """The state that many calls of a function or method share within one session."""
 
-    __slots__ = ("count", "fields", "large", "name", "portable", "registered", "returns", "session", "streaming", "template")
+    __slots__ = ("count", "field", "large", "name", "portable", "registered", "returns", "session", "streaming", "template")
 
     def __init__(self, s: Session, template: Template, name: str, returns: int | str, portable: bool = False) -> None:
         self.session = s
@@ -100,21 +92,25 @@ class Call:
         self.streaming = returns == "streaming"
         self.portable = portable
         self.large = False  # the last call had large arguments, so the next call probably has too
-        # The encoded fields for a call without arguments, or None if that shortcut does not apply.
-        self.fields = _no_arguments(template.number) if returns == 1 and not portable else None
+        # The encoded template field for the shortcut in `submit`. It is empty if the shortcut does not apply.
+        self.field = tags.SUBMIT_TEMPLATE + varint(template.number) if returns == 1 and not portable else b""
 
     def submit(self, args: tuple[Any, ...], kwargs: dict[str, Any], actor_id: bytes = b"") -> Any:
         """Submits a call whose arguments were checked, and returns the result of `.remote`. The call site is two frames up."""
         s = self.session
         task = current.get()
-        fields = self.fields
-        if not args and not kwargs and fields is not None and process.tracer is None and (task is None or not task.execute.traceparent):
+        plain = self.field and not kwargs and process.tracer is None and (task is None or not task.execute.traceparent)
+        if plain and (encoded := encode_arguments(args, ObjectRef) if args else _no_arguments):
             frame = sys._getframe(2)
             known = _sites.numbers.get((id(frame.f_code), frame.f_lasti))
             site = known[2] if known is not None and _sites.session is s else _site_field(call_site(s, frame))
-            fields = fields + site if task is None else _CHILD % (fields, site, varint(task.handle))
+            fields = self.field + encoded[0] + site
+            if task is not None:
+                fields += tags.SUBMIT_PARENT + varint(task.handle)
+            if encoded[1]:
+                s.failures.handled([x._id for x in args if type(x) is ObjectRef])
             if actor_id:
-                return ObjectRef(s.submit_plain(_OF_ACTOR % (fields, actor_id)), s, True)
+                return ObjectRef(s.submit_plain(fields + _ACTOR_ID + actor_id), s, True)
             return ObjectRef(s.submit_plain(fields), s)
         if self.large:
             args, kwargs = self._put_if_large(args, kwargs)

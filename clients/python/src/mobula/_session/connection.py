@@ -242,7 +242,7 @@ class Connection(Objects):
     def _pass_on(self) -> None:
         """Wakes a follower to become the leader, unless there is a leader already."""
         with self._lock:
-            if self._leader is None:
+            if self._leader is None and (self._followers or self._callbacks or self._conn.fresh):
                 self._hand_on()
 
     def _hand_on(self) -> None:
@@ -330,7 +330,8 @@ class Connection(Objects):
 
     def _after_dispatch(self) -> None:
         """Does the work that frame handlers deferred because it must run without the lock."""
-        self._answer_urgent()
+        if self.urgent:
+            self._answer_urgent()
         if self._fired and self._ended is None and not self.in_loop and threading.get_ident() == self._main:
             self._flusher.hurry()  # on this thread, an interrupt could come between taking a callback and calling it
             self._arm()

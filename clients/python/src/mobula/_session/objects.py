@@ -74,13 +74,15 @@ class Objects(Core):
         conn.out_bytes += len(data)
         conn.out.append(data)
 
-    def _consume(self, size: int) -> None:
-        """Counts received result bytes, and grants the node more credit when half of the window is used. Needs the lock."""
+    def _consume(self, size: int) -> bool:
+        """Counts received result bytes. When half of the window is used, it grants the node more credit and returns True. Needs the lock."""
         self._consumed += size
-        if self._granted - self._consumed <= RESULT_WINDOW // 2:
-            self._granted = self._consumed + RESULT_WINDOW
-            self.append(frame(frames.CREDIT, session_pb2.Credit(bytes=self._granted).SerializeToString()))
-            self.urgent = True
+        if self._granted - self._consumed > RESULT_WINDOW // 2:
+            return False
+        self._granted = self._consumed + RESULT_WINDOW
+        self.append(frame(frames.CREDIT, session_pb2.Credit(bytes=self._granted).SerializeToString()))
+        self.urgent = True
+        return True
 
     def _grant(self, credit_bytes: int, credit_count: int) -> None:
         """Records the total credit for submissions. Needs the lock."""

@@ -28,7 +28,7 @@ class Queries:
         self._last = 0  # the id of the last query
         connection.handlers[frames.REPLY] = self._on_reply
         if connection.role == session_pb2.ROLE_DRIVER:
-            self._watchdog.watch(connection.conn.sock)
+            self._watchdog.watch(connection.conn)
 
     def ask(self, query: session_pb2.Query, timeout: float | None = None) -> session_pb2.Reply:
         """Sends a query and waits for the reply. The reply has an error if the query failed or the session has ended. Raises GetTimeout."""

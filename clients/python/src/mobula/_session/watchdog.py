@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import socket
-import struct
 import sys
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from mobula._wire.conn import Conn
 
 SECONDS = 10.0
 """A waiting driver probes a node that has sent nothing for this long. If the probe is unanswered for the same time, it prints a warning."""
@@ -21,9 +23,9 @@ class NodeWatchdog:
         self.asked = 0  # the id of the unanswered probe, or 0
         self._told = False
 
-    def watch(self, sock: socket.socket) -> None:
-        """Makes a blocking read of the socket time out after SECONDS. A socket option adds no cost to each read."""
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", int(SECONDS), int(SECONDS % 1 * 1e6)))
+    def watch(self, conn: Conn) -> None:
+        """Makes a blocking read time out after SECONDS."""
+        conn.limit_waits(SECONDS)
 
     def answered(self, query: int) -> None:
         """Records that a query was answered."""

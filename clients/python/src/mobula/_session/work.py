@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, task_pb2, value_pb2
 from mobula._session.items import Items
-from mobula._session.shared_types import Message, PackedValue, Stored, Waiter, encode_value
+from mobula._session.shared_types import FORMAT_MSGPACK, Message, PackedValue, Stored, Waiter, encode_value
 from mobula._wire import frames, tags
 from mobula._wire.frames import ProtocolError, frame, varint
 from mobula._wire.hot import done_frame
@@ -34,6 +34,7 @@ class Work:
         control: is called on the main thread with each CancelTask, ActorGone and Exit as soon as it arrives, either from a signal handler while a
             task runs or from inside a get. It returns True if it handled the message. Otherwise next_execute returns the message. An exception that
             it raises interrupts the task.
+        running: the running tasks, by thread id. A thread enters its own task, so that it releases that task's CPU while it is blocked.
         news: whether `tell` has work to do.
     """
 
@@ -48,8 +49,7 @@ class Work:
         self._control_news = False  # the inbox has a message for `control`
         self._callback: Callable[[], None] | None = None
         self._main = threading.main_thread().ident
-        self._task = threading.local()
-        self._runs: dict[int, session_pb2.Execute] = {}  # the running tasks, by thread id
+        self.running: dict[int, session_pb2.Execute] = {}
         # Guarded by the connection's lock.
         self._waiters: list[Waiter] = []  # threads that wait for a message
         self._blocked: dict[int, int] = {}  # by task handle: how many threads of the task are waiting
@@ -74,18 +74,13 @@ class Work:
         inbox, connection = self.inbox, self._connection
         deadline = None if timeout is None else time.monotonic() + timeout
         while True:
-            try:
-                message = inbox.popleft()
-            except IndexError:
-                pass
-            else:
-                return message
-            if not block:
-                return None
-            if deadline is None:
+            if not inbox and block and deadline is None:
                 connection.lead_for_work()
-                if inbox:
-                    continue
+            try:
+                return inbox.popleft()
+            except IndexError:
+                if not block:
+                    return None
             waiter = Waiter()
             with connection.lock:
                 connection.check()
@@ -180,6 +175,10 @@ class Work:
             parts += (tags.DONE_EXIT_WORKER, tags.TRUE)
         self._end(handle, frame(frames.DONE, b"".join(parts)))
 
+    def done_scalar(self, handle: int, meta: bytes, run_ns: int) -> None:
+        """Is `done` for a single result that `encode_scalar` has encoded."""
+        self._end(handle, done_frame(handle, FORMAT_MSGPACK, meta, run_ns or 1))
+
     def _end(self, handle: int, data: bytes) -> None:
         """Sends the outcome of a task, and forgets the task."""
         connection = self._connection
@@ -199,22 +198,10 @@ class Work:
             self.items.forget(handle)
 
     # --- the CPU of a task that waits -------------------------------------------------------------------------------------------
-    def running(self, execute: session_pb2.Execute | None) -> None:
-        """Records which task the calling thread runs, so that the thread releases that task's CPU while it is blocked."""
-        self._task.execute = execute
-        if execute is None:
-            self._runs.pop(threading.get_ident(), None)
-        else:
-            self._runs[threading.get_ident()] = execute
-
-    def by_thread(self) -> dict[int, session_pb2.Execute]:
-        """Returns the running tasks by the ids of their threads. Any thread may call it."""
-        return self._runs.copy()
-
     def _waiting_task(self) -> session_pb2.Execute | None:
         """Returns the task that a wait of the calling thread blocks. For a thread that user code started, it is any running task."""
-        own: session_pb2.Execute | None = getattr(self._task, "execute", None)
-        return next(iter(list(self._runs.values())), None) if own is None else own
+        own = self.running.get(threading.get_ident())
+        return next(iter(list(self.running.values())), None) if own is None else own
 
     def release_cpu(self, waiter: Waiter) -> None:
         """Tells the node that the calling thread's task is blocked, and returns the tasks that are queued behind it in its lane."""
@@ -259,7 +246,8 @@ class Work:
         if handle != self._delivered:  # otherwise the frame is being handled again after an interrupt, and the call must not run twice
             self._delivered = handle
             self.inbox.append(execute)
-        self._announce()
+        if self._waiters or self._callback is not None:
+            self._announce()
 
     def _deliver(self, message: Message) -> None:
         self.inbox.append(message)

@@ -12,6 +12,7 @@ from mobula._values import collector, msgpack
 from mobula._values.msgpack import Buffer
 from mobula._values.packed import ERROR, MSGPACK, PICKLE5
 from mobula._values.refs import load_ref, local
+from mobula._wire.hot import decode_scalar
 
 _MANY = 16
 """From so many refs in a value on, they are made together."""
@@ -27,6 +28,8 @@ def unpack(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[
     if format == PICKLE5:
         return _loads(meta, buffers, refs)
     if format == MSGPACK:
+        if (scalar := decode_scalar(meta)) is not ...:
+            return scalar
         if len(meta) >= _LARGE:
             return collector.deferred(partial(msgpack.decode, meta, buffers, refs))
         return msgpack.decode(meta, buffers, refs)

@@ -12,10 +12,12 @@ from mobula._values.kinds import ARRAY, ATOM, BYTES, FLAT, KINDS, REF, TEXT, is_
 from mobula._values.msgpack import forms
 from mobula._values.packed import MSGPACK, PICKLE5, Packed
 from mobula._values.pickling import pack_pickle
+from mobula._wire.hot import encode_scalar
 
 _FLAT_MAX = 32
 """Most elements of a list or tuple that is looked through for being plain."""
 
+_new_tuple = tuple.__new__  # creates a Packed in half the time of its constructor
 _NO_ARGUMENTS = Packed(PICKLE5, pickle.dumps([], 5), [], [], len(pickle.dumps([], 5)))
 
 
@@ -26,6 +28,8 @@ def pack(value: object, *, portable: bool = False) -> Packed:
     `portable` asks for the portable form of everything. A value that cannot be sent is a TypeError with the path to the
     culprit.
     """
+    if (meta := encode_scalar(value)) is not None:
+        return _new_tuple(Packed, (MSGPACK, meta, [], [], len(meta), None))
     t = type(value)
     kind = KINDS.get(t)
     if kind is None:

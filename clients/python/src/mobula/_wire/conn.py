@@ -15,6 +15,7 @@ import array
 import os
 import select
 import socket
+import struct
 from collections import deque
 from threading import Lock, get_ident
 
@@ -52,6 +53,7 @@ class Conn(Pipe):
         self.data = b""
         self.at = 0
         self.fresh = False
+        self.wait_ms = -1
         self.out = []
         self.out_bytes = 0
         self._lock = lock
@@ -70,6 +72,11 @@ class Conn(Pipe):
         self._poll.register(sock, select.POLLIN)
 
     # --- reading ----------------------------------------------------------------------------------------------------------------
+    def limit_waits(self, seconds: float) -> None:
+        """Makes a read without a timeout give up when nothing has arrived for so many seconds."""
+        self.wait_ms = round(seconds * 1000)
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", int(seconds), int(seconds % 1 * 1e6)))
+
     def receive(self, timeout: float | None = None) -> bool:
         """Reads once, waiting for the first byte up to timeout seconds (None: without limit), and appends to data. False when nothing came.
 

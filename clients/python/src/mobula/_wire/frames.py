@@ -19,6 +19,9 @@ TEMPLATE, CALL_SITE, SUBMIT, PUT, HOLD, RELEASE, GET, CANCEL, KILL_ACTOR, CREDIT
 SEGMENT, GRANT_REQUEST, GRANT, FREED, UNPIN, SEGMENT_GONE, COLLECT = range(32, 39)
 EXECUTE, DONE, BLOCKED, UNBLOCKED, REVOKE, REVOKED, CANCEL_TASK, EXIT, ACTOR_GONE, YIELD, CHECKPOINT = range(48, 59)
 
+NO_ARGUMENTS = b"\x08\x01\x12\x01\x90"
+"""The encoded Value of a call without arguments: an empty list in the portable form."""
+
 _VARINTS = tuple(bytes((n,)) for n in range(128)) + tuple(bytes((n & 127 | 128, n >> 7)) for n in range(128, 16384))
 _CONTINUED = tuple(bytes((n | 128,)) for n in range(128))
 

@@ -9,11 +9,24 @@ import os
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING or os.environ.get("MOBULA_PURE_PYTHON", "0") not in ("", "0"):
-    from mobula._wire.pure import Core, Pipe, Ref, done_frame, first_ready, has_ids, make_refs, ref_ids, split_ids, unique_ids
+    from mobula._wire import pure as _loops
 else:
     try:
-        from mobula._fast import Core, Pipe, Ref, done_frame, first_ready, has_ids, make_refs, ref_ids, split_ids, unique_ids
+        from mobula import _fast as _loops
     except ImportError:
-        from mobula._wire.pure import Core, Pipe, Ref, done_frame, first_ready, has_ids, make_refs, ref_ids, split_ids, unique_ids
+        from mobula._wire import pure as _loops
 
-__all__ = ["Core", "Pipe", "Ref", "done_frame", "first_ready", "has_ids", "make_refs", "ref_ids", "split_ids", "unique_ids"]
+Core = _loops.Core
+Pipe = _loops.Pipe
+Ref = _loops.Ref
+decode_arguments = _loops.decode_arguments
+decode_scalar = _loops.decode_scalar
+done_frame = _loops.done_frame
+encode_arguments = _loops.encode_arguments
+encode_scalar = _loops.encode_scalar
+first_ready = _loops.first_ready
+has_ids = _loops.has_ids
+make_refs = _loops.make_refs
+ref_ids = _loops.ref_ids
+split_ids = _loops.split_ids
+unique_ids = _loops.unique_ids

@@ -60,6 +60,7 @@ class Pipe:
     data: bytes
     at: int
     fresh: bool
+    wait_ms: int  # how long the loops in C wait for input, or -1; the socket's own timeout is the same
     _buffer: bytearray
     _buffers: tuple[bytearray]
     _got: list[tuple[int, list[tuple[int, int, bytes]], int, object]]
@@ -324,7 +325,7 @@ class Core:
         def _append_releases(self) -> None: ...
         def _handle(self, kind: int, payload: bytes) -> None: ...
         def _fire(self, key: bytes) -> None: ...
-        def _consume(self, size: int) -> None: ...
+        def _consume(self, size: int) -> bool: ...
         def _read(self, timeout: float | None) -> None: ...
         def _pass_on(self) -> None: ...
         def _flush(self) -> None: ...
@@ -404,6 +405,32 @@ def done_frame(handle: int, format: int, meta: bytes, run_ns: int) -> bytes:
     value = tags.VALUE_FORMAT + varint(format) + tags.VALUE_META + varint(len(meta)) + meta
     fields = (tags.DONE_HANDLE, varint(handle), tags.DONE_RESULTS, varint(len(value)), value, tags.DONE_RUN_NS, varint(run_ns))
     return frame(DONE, b"".join(fields))
+
+
+# The following shortcuts for scalars save time only in C, so here they always decline. `_c/scalars.c` says what a scalar is.
+
+
+def encode_scalar(value: object) -> bytes | None:
+    """Returns the metadata of a scalar in the portable form, or declines with None."""
+    return None
+
+
+def decode_scalar(meta: object) -> object:
+    """Returns the scalar that metadata in the portable form consists of, or declines with Ellipsis."""
+    return ...
+
+
+def encode_arguments(args: tuple[Any, ...], cls: type[Ref]) -> tuple[bytes, bool] | None:
+    """Encodes arguments that are scalars or refs of exactly this class, or declines with None.
+
+    It returns the fields args and ref_args of a Submit, and whether there are refs.
+    """
+    return None
+
+
+def decode_arguments(encoded: bytes) -> list[Any] | None:
+    """Returns the items of an encoded Value that is a list of scalars in the portable form, or declines with None."""
+    return None
 
 
 def split_ids(joined: bytes) -> list[bytes]:

@@ -10,7 +10,6 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, Any, Protocol
 
-from mobula import _values
 from mobula._calls.call import is_coroutine
 from mobula._gen import session_pb2
 from mobula._session.process import Task, current, process
@@ -195,7 +194,7 @@ class Loop:
         finally:
             worker.tasks.pop(execute.handle, None)
 
-    async def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> list[_values.Packed]:
+    async def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> run.Results:
         worker = self._worker
         function = worker.method(entry)
         args, kwargs = run.arguments(worker.session, execute, entry, function)

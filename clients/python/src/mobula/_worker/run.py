@@ -15,6 +15,8 @@ from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator
 from mobula._session.process import Capture, current, process
 from mobula._values import Packed
+from mobula._wire.frames import NO_ARGUMENTS
+from mobula._wire.hot import decode_arguments, encode_scalar
 from mobula._worker import threads
 
 if TYPE_CHECKING:
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from mobula._gen import session_pb2, task_pb2
     from mobula._session.process import Task
     from mobula._session.session import Session
+    from mobula._session.shared_types import Stored
 
 
 class ActorExit(SystemExit):
@@ -64,12 +67,13 @@ class Entry:
     """A loaded template: its code and the form of its results."""
 
     __slots__ = (
-        "backpressure", "capture", "dynamic", "function", "group", "max_calls", "name", "plain", "portable", "retries", "returns", "runs",
+        "backpressure", "capture", "dynamic", "function", "group", "kind", "max_calls", "name", "plain", "portable", "retries", "returns", "runs",
         "short", "streaming", "threads", "with_gpus",
     )  # fmt: skip
 
     def __init__(self, template: task_pb2.Template, function: Callable[..., Any] | None) -> None:
         self.function = function  # None for a method, which is looked up on the instance
+        self.kind: int = template.kind
         self.name: str = template.name
         self.short = template.name.rpartition(".")[2]
         self.returns = max(1, template.num_returns)
@@ -101,29 +105,19 @@ def load(s: Session, template: task_pb2.Template) -> Callable[..., Any]:
     return portable.find(template.name)
 
 
-_empty = b""
-
-
-def _no_arguments() -> bytes:
-    """Returns the encoded arguments of a call without arguments, which need not be unpickled."""
-    global _empty
-    if not _empty:
-        from mobula._session.shared_types import encode_value
-
-        _empty = encode_value(_values.pack_args((), {})[0])
-    return _empty
-
-
 def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: Callable[..., Any]) -> tuple[list[Any], dict[str, Any]]:
     """Returns the arguments of a call. Arrays among them are read-only views of shared memory.
 
     Arguments that come from another language are converted to the types that the function declares.
     """
-    if execute.args == _no_arguments():
+    encoded = execute.args
+    if encoded == NO_ARGUMENTS and not entry.portable:
         return [], {}
-    stored = s.work.open_value(execute.args, execute)
-    args = _values.unpack_args(stored.format, stored.meta, stored.buffers, stored.refs)
-    typed = _resolve(s, execute, args) if execute.resolved else []
+    args = decode_arguments(encoded)
+    if args is None:
+        stored = s.work.open_value(encoded, execute)
+        args = _values.unpack_args(stored.format, stored.meta, stored.buffers, stored.refs)
+    typed = _resolve(s, execute, args) if execute.resolved else None
     kwargs: dict[str, Any] = {}
     if execute.keywords:
         n = len(args) - len(execute.keywords)
@@ -135,15 +129,17 @@ def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: 
 
 def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[int]:
     """Puts the values of the refs among the arguments in place. Returns the positions of the refs that came from a generated stub."""
-    # These arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them until the call finishes.
-    left_out = [r.object_id for r in execute.resolved if not r.value]
-    got = dict(zip(left_out, s.get(left_out), strict=False)) if left_out else {}
     typed: list[int] = []
+    got: dict[bytes, Stored] = {}
     for r in execute.resolved:
-        stored = s.work.open_value(r.value, execute, r.object_id) if r.value else got[r.object_id]
-        if args[r.position]:
-            typed.append(r.position)
-        args[r.position] = argument(stored)
+        position, encoded = r.position, r.value
+        if args[position]:
+            typed.append(position)
+        if not encoded and not got:
+            # Such arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them until the call finishes.
+            left_out = [r.object_id for r in execute.resolved if not r.value]
+            got = dict(zip(left_out, s.get(left_out), strict=False))
+        args[position] = argument(s.work.open_value(encoded, execute, r.object_id) if encoded else got[r.object_id])
     return typed
 
 
@@ -155,14 +151,19 @@ def _declared() -> ModuleType:
     return declared
 
 
-_NONE = [_values.pack(None)]
+Results = list[Packed] | bytes
+"""The results of a task. Bytes are a single result that `encode_scalar` has encoded."""
+
+_NONE = _values.pack(None).meta
 
 
-def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[Packed]:
+def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> Results:
     """Packs the return value of a function. A generator is run to its end."""
+    if entry.plain and (scalar := _NONE if value is None else encode_scalar(value)):
+        return scalar
     kind = type(value)
     if entry.plain and kind is not GeneratorType and kind is not AsyncGeneratorType:
-        return _NONE if value is None else [_values.pack(value)]
+        return [_values.pack(value)]
     if kind is AsyncGeneratorType and entry.function is not None:  # only for a function; an actor's async generator runs in the actor's loop
         value = _iterate_async(value)
     if entry.streaming:

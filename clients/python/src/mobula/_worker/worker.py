@@ -31,7 +31,7 @@ from mobula._calls.call import ACTOR, FUNCTION, METHOD, is_coroutine
 from mobula._gen import session_pb2, task_pb2
 from mobula._session.process import Task, current, process, short_name
 from mobula._worker import assigned, checkpoint, run, stdio, threads
-from mobula._worker.run import ActorExit, Entry
+from mobula._worker.run import ActorExit, Entry, Results
 
 if TYPE_CHECKING:
     from mobula._calls.handle import ActorHandle
@@ -202,18 +202,20 @@ class Worker:
 
     def execute(self, execute: session_pb2.Execute, task: Task | None = None) -> None:
         """Runs one task on the calling thread and sends its outcome. On any thread but the main thread, the task must already be registered."""
+        work, number, thread = self.work, execute.template, _thread.get_ident()
         if task is None:
-            task = self.enter(execute)
+            task = Task(execute, work.templates[number])
+            self.tasks[task.handle] = task
             if self.cancelled and self._was_cancelled(task.handle):
                 task.cancelled = True
         if process.tracer is not None:
             task.span = process.tracer.run(execute, task)
         token = current.set(task)
-        self.work.running(execute)
-        entry = None
+        work.running[thread] = execute
+        entry = self.entries.get(number)
         started = time.perf_counter_ns()
         try:
-            entry = self.entry(execute.template)
+            entry = entry or self.entry(number)
             packed = self._perform(execute, task, entry)
             self._interruptible = 0
             self.finish(execute, task, entry, packed, started)
@@ -222,28 +224,26 @@ class Worker:
             self.fail(execute, task, entry, e, started)
         finally:
             stdio.flush()
-            del self.tasks[task.handle]
-            self.work.running(None)
+            del self.tasks[task.handle], work.running[thread]
             current.reset(token)
             if self.pending_exits:
                 self.report_pending_exits()
 
-    def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> list[_values.Packed]:
+    def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> Results:
         """Calls the function of a task and packs its results. It keeps no reference to the arguments afterwards."""
-        kind = task.template.kind
-        if (entry.with_gpus or self.gpus.assigned) and self.actor is None:  # an actor keeps the GPUs that it was created with
-            self.gpus.show(execute.gpus)
-        if entry.threads != self.threads.now and kind != METHOD:
-            self.threads.allow(entry.threads)
-        if kind == FUNCTION:
-            function, process.capture = entry.function, entry.capture
-        elif kind == METHOD:
+        kind = entry.kind
+        function: Any
+        if kind == METHOD:  # an actor keeps the GPUs and the thread limit that it was created with
             function = self.method(entry)
         else:
-            function = self._construct(execute, task, entry)
-        assert function is not None
+            if entry.with_gpus or self.gpus.assigned:
+                self.gpus.show(execute.gpus)
+            if entry.threads != self.threads.now:
+                self.threads.allow(entry.threads)
+            process.capture = entry.capture
+            function = entry.function if kind == FUNCTION else self._construct(execute, task, entry)
         args, kwargs = run.arguments(self.session, execute, entry, entry.function.__init__ if kind == ACTOR else function)  # type: ignore[misc]
-        self._interruptible = execute.handle
+        self._interruptible = task.handle
         if task.cancelled:
             raise KeyboardInterrupt
         task.began = True
@@ -260,7 +260,6 @@ class Worker:
         self.actor_id, self.actor_template, self.incarnation = execute.actor_id, task.template, execute.incarnation
         self.actor_name, self.actor_task = task.template.options.name, task
         cls: Any = entry.function
-        process.capture = entry.capture
 
         def construct(*args: Any, **kwargs: Any) -> None:
             if is_coroutine(cls.__init__):
@@ -310,7 +309,7 @@ class Worker:
             raise AttributeError(f"{type(self.actor).__name__!r} object has no attribute {name!r}")
         return function  # type: ignore[no-any-return]
 
-    def finish(self, execute: session_pb2.Execute, task: Task, entry: Entry, packed: list[_values.Packed], started: int) -> None:
+    def finish(self, execute: session_pb2.Execute, task: Task, entry: Entry, packed: Results, started: int) -> None:
         """Sends the results of a task."""
         if os.getpid() != self.pid:
             _leave_fork(None)
@@ -319,13 +318,13 @@ class Worker:
         entry.runs += 1
         if task.span is not None:
             task.span.end()
-        self.work.done(
-            execute,
-            packed,
-            max(1, time.perf_counter_ns() - started),
-            exit_actor=task.exits,
-            exit_worker=0 < entry.max_calls <= entry.runs,
-        )
+        run_ns = time.perf_counter_ns() - started
+        if isinstance(packed, bytes):
+            if not task.exits and not entry.max_calls:
+                self.work.done_scalar(task.handle, packed, run_ns)
+                return
+            packed = [_values.Packed(_values.MSGPACK, packed, [], [], len(packed))]
+        self.work.done(execute, packed, run_ns, exit_actor=task.exits, exit_worker=0 < entry.max_calls <= entry.runs)
 
     def fail(self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int) -> None:
         """Sends the error of a task, or exits the process if the task requested that."""
