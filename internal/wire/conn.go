@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"sync"
@@ -34,6 +35,7 @@ type Conn struct {
 	err      error      // first fatal error
 	outMax   int
 	explains bool // see ExplainOverflow
+	readsOn  bool // see ReadAfterHangUp
 
 	writeMu sync.Mutex // held by whoever writes
 	tail    []byte     // taken from out and not yet written; guarded by writeMu
@@ -51,6 +53,7 @@ type Conn struct {
 	inAt     int
 	received []*os.File
 	reader   fileReader
+	atEnd    bool // see ReadToEnd
 }
 
 // sendFile is a descriptor that goes out with the byte at offset.
@@ -261,7 +264,7 @@ func (c *Conn) writeAll() error {
 			}
 			c.advance(n)
 			if err != nil {
-				c.Fail(err)
+				c.writeFailed(err)
 				return err
 			}
 		}
@@ -289,7 +292,7 @@ func (c *Conn) writeSome() (full bool) {
 			if errors.Is(werr, syscall.EAGAIN) || errors.Is(werr, syscall.EINTR) {
 				return true
 			}
-			c.Fail(werr)
+			c.writeFailed(werr)
 			return false
 		}
 		c.advance(n)
@@ -349,13 +352,43 @@ func (c *Conn) Fail(err error) {
 }
 
 func (c *Conn) failLocked(err error) {
-	if c.err != nil {
+	open := c.err == nil || c.readsOn
+	c.stopWritingLocked(err)
+	if open {
+		c.readsOn = false
+		_ = c.nc.Close() // the connection is given up; its error is c.err
+	}
+}
+
+func (c *Conn) stopWritingLocked(err error) {
+	if c.err == nil {
+		c.err = err
+		c.dropBacklogLocked()
+		close(c.done)
+	}
+}
+
+// ReadAfterHangUp keeps the socket open when a write finds that the peer has closed it, so that the reader still gets the peer's last frames.
+func (c *Conn) ReadAfterHangUp() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.readsOn = c.err == nil
+}
+
+// writeFailed handles the error of a write to the socket.
+func (c *Conn) writeFailed(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.readsOn && hungUp(err) {
+		c.stopWritingLocked(err)
 		return
 	}
-	c.err = err
-	c.dropBacklogLocked()
-	close(c.done)
-	_ = c.nc.Close() // the connection is given up; its error is c.err
+	c.failLocked(err)
+}
+
+// hungUp reports whether the error of a read or a write says that the peer has closed the socket.
+func hungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // Err returns the first fatal error, or nil.

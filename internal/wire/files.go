@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,6 +14,8 @@ import (
 type fileReader struct {
 	oob    [256]byte
 	streak int // how many reads in a row have found data, up to rawStreakMax
+	// waiting is set from a read that has found nothing until just before the next read.
+	waiting atomic.Bool
 }
 
 // read reads once into b.
@@ -24,10 +27,15 @@ func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
 	var n, oobn int
 	var rerr error
 	err := c.raw.Read(func(fd uintptr) bool {
+		r.waiting.Store(false)
 		for {
 			n, oobn, rerr = r.receiveNow(fd, b, c.rawSyscalls)
+			if errors.Is(rerr, unix.EAGAIN) {
+				r.waiting.Store(true)
+				return false
+			}
 			if !errors.Is(rerr, unix.EINTR) {
-				return !errors.Is(rerr, unix.EAGAIN)
+				return true
 			}
 		}
 	})
@@ -42,6 +50,20 @@ func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
 	}
 	files, err := parseFiles(r.oob[:oobn])
 	return n, files, err
+}
+
+// AwaitsInput reports whether the reader of a Unix socket is blocked in Fill, and has got every byte that the peer wrote before this call.
+// Any goroutine may call it.
+func (c *Conn) AwaitsInput() bool {
+	if c.raw == nil {
+		return false
+	}
+	empty := false
+	err := c.raw.Control(func(fd uintptr) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		empty = n == 0 && err == nil
+	})
+	return err == nil && empty && c.reader.waiting.Load() // in this order, because the reader clears the flag before it empties the socket
 }
 
 // parseFiles takes the descriptors out of control messages.

@@ -28,10 +28,15 @@ func (c *Conn) Fill() error {
 		err = io.EOF
 	}
 	if err != nil {
+		c.atEnd = hungUp(err)
 		return c.readError(err)
 	}
 	return nil
 }
+
+// ReadToEnd reports whether Fill has failed because the peer has closed the connection. On a Unix socket, everything that the peer wrote has
+// then been read. Only the goroutine that reads may call it.
+func (c *Conn) ReadToEnd() bool { return c.atEnd }
 
 // readError fails the connection; an error that the other side of it caused earlier has precedence.
 func (c *Conn) readError(err error) error {
