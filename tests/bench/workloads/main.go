@@ -53,6 +53,8 @@ func measure(ctx context.Context, name string) (time.Duration, error) {
 	switch name {
 	case "empty":
 		return independent(ctx, 5_000, 0)
+	case "once":
+		return burnAll(ctx, 5_000, 0, mobula.MaxRetries(0))
 	case "short":
 		return independent(ctx, 10_000, 100*time.Microsecond)
 	case "long":
@@ -87,10 +89,14 @@ func expect(ctx context.Context, want int, refs ...mobula.Ref[int]) error {
 }
 
 func independent(ctx context.Context, tasks int, length time.Duration) (time.Duration, error) {
+	return burnAll(ctx, tasks, length)
+}
+
+func burnAll(ctx context.Context, tasks int, length time.Duration, opts ...mobula.Option) (time.Duration, error) {
 	start := time.Now()
 	refs := make([]mobula.Ref[int], tasks)
 	for i := range refs {
-		refs[i] = BurnRemote(ctx, length, 0, 0)
+		refs[i] = BurnRemote(ctx, length, 0, 0, opts...)
 	}
 	err := expect(ctx, 1, refs...)
 	return time.Since(start), err

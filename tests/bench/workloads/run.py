@@ -28,6 +28,7 @@ SYSTEMS = {"mobula": "Mobula", "ray": "Ray 2.60", "dask": "Dask", "multiprocessi
 README_SYSTEMS = ["mobula", "ray", "multiprocessing"]
 WORKLOADS = {
     "empty": "5,000 empty tasks",
+    "once": "5,000 empty tasks with `max_retries=0`",
     "short": "10,000 independent tasks of 100 µs",
     "long": "2,000 independent tasks of 1 ms",
     "graph": "2,000 steps of two 100 µs tasks, each needing both of the step before",

@@ -32,6 +32,11 @@ def burn(seconds: float, *before: int) -> int:
     return max(before, default=0) + 1
 
 
+def burn_once(seconds: float) -> int:
+    """Is `burn` without retries, on the systems that have that option."""
+    return burn(seconds)
+
+
 def score(records: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return [{**record, "score": record["id"] * 0.5} for record in records]
 
@@ -52,6 +57,7 @@ class RayApi:
         self.ray: Any = importlib.import_module(module)
         self.ray.init(num_cpus=WORKERS, include_dashboard=False)
         self.remote = {function: self.ray.remote(function) for function in (burn, score)}
+        self.remote[burn_once] = self.ray.remote(max_retries=0)(burn_once)
 
     def map(self, function: Callable[..., Any], arguments: list[Any]) -> list[Any]:
         remote = self.remote[function]
@@ -195,8 +201,8 @@ def timed(tasks: int, work: Callable[[], Any], expected: Callable[[], Any]) -> d
     return {"seconds": seconds, **{name: (after[name] - before[name]) / tasks for name in after}}
 
 
-def independent(system: System, tasks: int, seconds: float) -> dict[str, float]:
-    return timed(tasks, lambda: system.map(burn, [seconds] * tasks), lambda: [1] * tasks)
+def independent(system: System, tasks: int, seconds: float, function: Callable[[float], int] = burn) -> dict[str, float]:
+    return timed(tasks, lambda: system.map(function, [seconds] * tasks), lambda: [1] * tasks)
 
 
 def graph(system: System, tasks: int, seconds: float) -> dict[str, float]:
@@ -238,6 +244,7 @@ def smallest_efficient_task(system: System, pattern: Callable[[System, int, floa
 
 WORKLOADS: dict[str, Callable[[System], dict[str, float]]] = {
     "empty": lambda system: independent(system, 5_000, 0),
+    "once": lambda system: independent(system, 5_000, 0, burn_once),
     "short": lambda system: independent(system, 10_000, 100e-6),
     "long": lambda system: independent(system, 2_000, 1e-3),
     "graph": lambda system: graph(system, 4_000, 100e-6),
@@ -257,6 +264,7 @@ def main() -> None:
     try:
         independent(system, 20, 0.02)  # starts the workers, and gives them the code
         independent(system, 200, 0)
+        independent(system, 200, 0, burn_once)
         dicts(system, 4, 10)
         for name in options.workloads:
             print("figures:", json.dumps({"workload": name, **WORKLOADS[name](system)}), flush=True)
