@@ -27,7 +27,7 @@
 //
 // When an executor dies, attempts.blame decides which of the tasks that it had started are retried. Tasks that were pipelined behind
 // those are queued again. The executor may have started a pipelined task while the previous task's outcome was still in flight, so a
-// task that must run at most once fails instead.
+// task that must run at most once fails instead. An isolated worker that uses permits rules that out; permits.go explains how.
 //
 // # Actors
 //

@@ -27,9 +27,10 @@ type Executor struct {
 	leftovers     map[uint64]bool // run numbers of calls that it may still have although their actors are dead
 	forced        *Task           // the task that was cancelled by killing the executor, or nil
 	disconnected  bool            // messages no longer reach it
-	exiting       bool            // it has announced that it accepts no more work and will exit
+	exiting       bool            // it starts no more work and will exit
 	retired       bool            // it gets no new work because a stopped task or leftover call does not return
 	gone          bool
+	permits       permits
 	producer
 }
 
@@ -45,7 +46,7 @@ func (x *Executor) Actors() []*Actor { return x.actors }
 // Retired reports whether the executor will be killed once its current work is finished.
 func (x *Executor) Retired() bool { return x.retired }
 
-// Exiting reports whether the executor has announced that it accepts no more work.
+// Exiting reports whether the executor is known to start no more work.
 func (x *Executor) Exiting() bool { return x.exiting }
 
 // Forced reports whether the executor was killed to cancel a task.
@@ -82,6 +83,7 @@ func (l *Machine) KillIfRetired(x *Executor) {
 // call of a dead actor.
 func (l *Machine) LeftoverReturned(x *Executor, run uint64, t *Task, runNs, now int64) {
 	delete(x.leftovers, run)
+	x.permits.forget(t)
 	if t != nil && t.Spec.Kind != Call && l.sched.Done(&t.Sched, runNs, now) && t.Spec.Kind == Creation {
 		l.sched.ActorGone(t.actor.lane, now)
 	}
@@ -140,7 +142,14 @@ func (l *Machine) Revoked(lane *scheduler.Lane, back []*scheduler.Task, now int6
 
 func (l *Machine) takeAllBack(back []*scheduler.Task) {
 	for _, s := range back {
-		l.takeBack(taskOf(s))
+		t := taskOf(s)
+		if t.executor != nil {
+			t.executor.permits.forget(t)
+		}
+		l.takeBack(t)
+		if e := t.Stopped(); e != nil {
+			t.Extra.stopped = t.stoppedError(e) // it is now known not to have started
+		}
 	}
 }
 
@@ -157,6 +166,7 @@ func (l *Machine) failStopped(back []*scheduler.Task) {
 // the worker for a reason of its own, so that no task is blamed.
 func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered bool, now int64) {
 	l.now, x.gone = now, true
+	x.permits.markUnstarted()
 	gone := l.sched.WorkerGone(x.worker, now)
 	for _, s := range slices.Backward(gone.Pipelined) { // backward, because each is queued at the front
 		l.recoverPipelined(taskOf(s), x, cause)
@@ -180,7 +190,7 @@ func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered 
 
 // recoverPipelined requeues or fails a task that was pipelined behind another one in a dead executor. The task is not known to have
 // started. However, the executor may have started it while the previous task's outcome was in flight, so a task that must run at most
-// once fails.
+// once fails, unless permits rule that out.
 func (l *Machine) recoverPipelined(t *Task, x *Executor, cause *mobulav1.ErrorValue) {
 	neverSent := l.unassign(t) || x.exiting
 	switch {
@@ -190,7 +200,7 @@ func (l *Machine) recoverPipelined(t *Task, x *Executor, cause *mobulav1.ErrorVa
 	case neverSent:
 		l.sched.Requeue(&t.Sched, true, false, l.now)
 	case t.Spec.Retries == 0:
-		l.fail(t, t.crashError(cause, false))
+		l.fail(t, t.crashError(cause, x.isolated && !x.permits.framesLost))
 	default:
 		l.extra(t).begun = true
 		l.sched.Requeue(&t.Sched, true, false, l.now)

@@ -89,6 +89,8 @@ const (
 	// Retry: an attempt of Task has failed at Executor because of Error, which may be nil, and the task will run again. Ran is the run time
 	// if the executor returned the task. The effect needs no action.
 	Retry
+	// AwaitPermit: report PermitDue for Executor after Delay.
+	AwaitPermit
 )
 
 // Effect is an action that the node manager must perform.

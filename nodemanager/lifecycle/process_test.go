@@ -15,6 +15,8 @@ type run struct {
 	lane        *scheduler.Lane
 	incarnation uint32
 	began       bool
+	needsPermit bool
+	asked       bool // the process has taken it from its queue, and has asked for a permit
 	interrupted bool
 	read        uint64 // items of its stream that were read, as far as the process knows
 }
@@ -29,6 +31,7 @@ type process struct {
 	at    map[uint64]*run // as the owner has them
 	begun map[string]int  // the latest call that began, by actor, incarnation and caller
 	dead  bool
+	until int64  // when its permit expires
 	given uint64 // bytes of items
 	may   uint64 // give, as far as the process knows
 }
@@ -63,7 +66,7 @@ func (w *world) begin(p *process) *run {
 		if p.dead || busy[r.lane] {
 			continue
 		}
-		if busy[r.lane] = true; r.began {
+		if busy[r.lane] = true; r.began || !w.permitted(p, r) {
 			continue
 		}
 		r.began = true
@@ -72,6 +75,23 @@ func (w *world) begin(p *process) *run {
 		return r
 	}
 	return nil
+}
+
+// permitted reports whether a process may begin a run now. If the process lacks a permit, it asks for one.
+func (w *world) permitted(p *process, r *run) bool {
+	if !r.needsPermit || !r.asked && w.now < p.until {
+		return true
+	}
+	if !r.asked {
+		r.asked = true
+		askedAt := w.now
+		p.mail = append(p.mail, func() {
+			if valid, ok := w.l.Permit(&p.Executor, w.now); ok {
+				p.inbox = append(p.inbox, func() { r.needsPermit, p.until = false, askedAt+valid })
+			}
+		})
+	}
+	return false
 }
 
 // checkBegin checks what must hold when a task begins: what must not run twice does not, and a caller's calls run in their order.
@@ -103,7 +123,7 @@ func (w *world) finish(p *process, r *run, e *mobulav1.ErrorValue) {
 func (w *world) giveBack(p *process, lane *scheduler.Lane) {
 	var back []*run
 	p.runs = slices.DeleteFunc(p.runs, func(r *run) bool {
-		if r.lane == lane && !r.began {
+		if r.lane == lane && !r.began && !r.asked {
 			back = append(back, r)
 			return true
 		}
@@ -115,9 +135,12 @@ func (w *world) giveBack(p *process, lane *scheduler.Lane) {
 			if p.at[r.number] != nil {
 				delete(p.at, r.number)
 				tasks = append(tasks, &r.task.Sched)
+			} else {
+				w.l.LeftoverReturned(&p.Executor, r.number, &r.task.Task, 0, w.now)
 			}
 		}
 		w.l.Revoked(lane, tasks, w.now)
+		w.l.KillIfRetired(&p.Executor)
 	})
 }
 

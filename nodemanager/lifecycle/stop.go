@@ -6,7 +6,7 @@ import (
 )
 
 // Stop fails a task with the error e. If no executor has the task, it fails at once. Otherwise it fails when the executor returns it or
-// its grace period expires. With force, the executor is killed.
+// its grace period expires. With force, the executor is killed if it runs the task.
 func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	l.now = now
 	if t.phase == done || t.Stopped() != nil && !force {
@@ -28,9 +28,7 @@ func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 		return
 	}
 	if force {
-		t.executor.forced = t
-		l.emit(Effect{Kind: Kill, Executor: t.executor, Why: "task " + t.Spec.Name + " was cancelled by force"})
-		l.sched.Retire(t.executor.worker, now) // an outcome in flight must not let the lane take another task
+		l.force(t, e)
 		return
 	}
 	grace := t.Spec.Grace
@@ -39,6 +37,40 @@ func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	}
 	l.emit(Effect{Kind: Interrupt, Task: t, Executor: t.executor, Error: e, Delay: grace})
 }
+
+// forceGraceMax limits the grace period of a queued task that is stopped by force, in nanoseconds. The task may in fact be running, because
+// the outcomes before it may be in flight.
+const forceGraceMax = 1e9
+
+// force kills the worker that runs a task. A task that waits in the worker is interrupted instead, so that the running task is spared.
+func (l *Machine) force(t *Task, e *mobulav1.ErrorValue) {
+	x := t.executor
+	t.Extra.forced = true
+	interrupt := Effect{Kind: Interrupt, Task: t, Executor: x, Error: e, Delay: min(t.Spec.Grace, forceGraceMax)}
+	switch {
+	case x.permits.cover(t):
+		if x.permits.first() != t {
+			l.emit(interrupt)
+		}
+		l.killUnwanted(x, false)
+	case t.Sched.Pipelined():
+		l.emit(interrupt)
+	default:
+		l.killFor(t, x)
+	}
+}
+
+// killFor kills a worker to stop a task that was cancelled by force or abandoned.
+func (l *Machine) killFor(t *Task, x *Executor) {
+	why := "task " + t.Spec.Name + " did not return after it was stopped"
+	if t.forced() {
+		x.forced, why = t, "task "+t.Spec.Name+" was cancelled by force"
+	}
+	l.emit(Effect{Kind: Kill, Executor: x, Why: why})
+	l.sched.Retire(x.worker, l.now) // an outcome in flight must not let the lane take another task
+}
+
+func (t *Task) forced() bool { return t.Extra != nil && t.Extra.forced }
 
 // Expire stops a task whose deadline has passed. A running task learns of it through its context.
 func (l *Machine) Expire(t *Task, now int64) { l.Stop(t, t.deadlineError(), false, now) }
@@ -57,5 +89,12 @@ func (l *Machine) GraceExpired(t *Task, now int64) {
 		return
 	}
 	l.fail(t, stopped) // the scheduler keeps the lane until the task returns or the executor exits
+	if t.forced() && !x.permits.cover(t) {
+		l.killFor(t, x)
+		return
+	}
 	l.retire(x, t.Spec.Name+" did not return after it was stopped")
+	if x.tasks > 0 {
+		l.killUnwanted(x, false) // the tasks behind it must not wait for it
+	}
 }

@@ -100,6 +100,7 @@ type Extra struct {
 	stopped           *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
 	suspected         int32                // see attempts
 	oomKills          int32
+	forced            bool // the task was stopped by force
 	begun             bool // an earlier executor may have started the task, although that was not counted as an attempt
 }
 
@@ -294,6 +295,9 @@ func (l *Machine) unsendable(t *Task, e *mobulav1.ErrorValue) {
 // Returned records that an executor has returned a task after runNs nanoseconds. The event Finished or Failed follows.
 func (l *Machine) Returned(t *Task, runNs, now int64) {
 	l.now = now
+	if t.executor != nil {
+		t.executor.permits.forget(t)
+	}
 	l.takeBack(t)
 	l.last.ran = max(1, runNs)
 	if t.Spec.Kind == Call {

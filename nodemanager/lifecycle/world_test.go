@@ -32,6 +32,7 @@ type world struct {
 	creation  Spec
 	detached  Spec
 	call      Spec
+	permits   bool // workers use permits, and a kill takes time
 }
 
 // submission is a task, with what really happened to it.
@@ -39,7 +40,8 @@ type submission struct {
 	Task
 	number  int
 	caller  Caller
-	began   int // times that a process began it
+	began   int   // times that a process began it
+	pull    int64 // how long the pull of its arguments takes
 	ended   bool
 	outcome *mobulav1.ErrorValue // nil when it succeeded
 }
@@ -84,7 +86,7 @@ func newWorld(t rapid.TB, kind scheduler.Kind) *world {
 		t.Fatal(err)
 	}
 	queue := func(function uint64, actor bool) *scheduler.Class {
-		spec := scheduler.Spec{Function: function, Shape: cpu, Kind: kind, Actor: actor}
+		spec := scheduler.Spec{Function: function, Shape: cpu, Kind: kind, Actor: actor, NeedsPermits: function == 2 && kind == scheduler.Isolated}
 		if actor {
 			spec.Running = none
 		}
@@ -202,6 +204,9 @@ func (w *world) schedule(e scheduler.Effect) {
 		p := &process{sched: e.Worker, may: ItemWindow, at: make(map[uint64]*run), begun: make(map[string]int)}
 		p.Record, e.Worker.Record = p, p
 		p.Init(e.Worker, e.Worker.Kind() == scheduler.Isolated)
+		if w.permits {
+			p.UsePermits()
+		}
 		w.processes = append(w.processes, p)
 		w.s.WorkerStarted(e.Worker, w.now)
 	case scheduler.StopWorker:
@@ -209,7 +214,7 @@ func (w *world) schedule(e scheduler.Effect) {
 	case scheduler.Dispatch:
 		t, p := submissionOf(taskOf(e.Task)), processOf(e.Lane.Worker().Record)
 		if w.l.Dispatched(&t.Task, &p.Executor, e.Lane, w.now) {
-			w.send(t, p, e.Lane)
+			w.pullAndSend(t, p, e.Lane)
 		}
 	case scheduler.Revoke:
 		p := processOf(e.Lane.Worker().Record)
@@ -258,10 +263,20 @@ func (w *world) applyLifecycleEffect(e Effect) {
 	case Interrupt:
 		t, p := submissionOf(e.Task), processOf(e.Executor.Record)
 		r := p.at[t.Run]
+		if t.pull > 0 && t.Run == 0 {
+			w.l.Unsendable(&t.Task, t.Stopped(), w.now)
+			return
+		}
 		p.inbox = append(p.inbox, func() { r.interrupted = true })
 		w.after(e.Delay, func() { w.l.GraceExpired(&t.Task, w.now) })
 	case Kill:
-		w.die(processOf(e.Executor.Record), "killed")
+		if p := processOf(e.Executor.Record); w.permits {
+			w.after(1e6, func() { w.die(p, "killed") })
+		} else {
+			w.die(p, "killed")
+		}
+	case AwaitPermit:
+		w.after(e.Delay, func() { w.l.PermitDue(e.Executor, len(processOf(e.Executor.Record).mail) == 0, w.now) })
 	case Pause:
 		w.after(e.Delay, func() { w.l.Resume(e.Task, w.now) })
 	case Alias:
@@ -326,9 +341,24 @@ func (w *world) end(t *submission, outcome *mobulav1.ErrorValue) {
 	}
 }
 
+// pullAndSend sends a task once its arguments have been pulled. Later tasks of the lane may overtake it.
+func (w *world) pullAndSend(t *submission, p *process, lane *scheduler.Lane) {
+	if t.pull == 0 {
+		w.send(t, p, lane)
+		return
+	}
+	t.MarkUnsent()
+	w.after(t.pull, func() {
+		if t.Executor() == &p.Executor && t.Run == 0 {
+			t.MarkSent()
+			w.send(t, p, lane)
+		}
+	})
+}
+
 func (w *world) send(t *submission, p *process, lane *scheduler.Lane) {
 	w.numbers++
-	r := &run{task: t, number: w.numbers, lane: lane}
+	r := &run{task: t, number: w.numbers, lane: lane, needsPermit: p.NeedsPermit()}
 	t.Run, p.at[r.number] = r.number, r
 	if a := t.Actor(); a != nil {
 		r.incarnation = a.Incarnation()
@@ -338,6 +368,7 @@ func (w *world) send(t *submission, p *process, lane *scheduler.Lane) {
 		return
 	}
 	p.inbox = append(p.inbox, func() { p.runs = append(p.runs, r) })
+	t.Sent()
 	if t.Stream() != nil {
 		w.l.StreamSent(&t.Task, true)
 	}
@@ -380,6 +411,7 @@ func (w *world) rest() {
 				busy = true
 			}
 			all(func() bool { return w.begin(p) != nil })
+			busy = busy || len(p.mail) > 0 // it has asked for a permit
 			for _, r := range slices.Clone(p.runs) {
 				if r.began || r.interrupted {
 					w.finish(p, r, nil)

@@ -158,7 +158,7 @@ func (s *Scheduler) checkLane(l *Lane) error {
 	default:
 		return fmt.Errorf("unknown state %d", l.state)
 	}
-	if l.tasks.n > s.cfg.MaxDepth || l.class.noPipeline && l.tasks.n > 1 {
+	if l.tasks.n > s.cfg.MaxDepth || !l.pipelines() && l.tasks.n > 1 {
 		return fmt.Errorf("has %d tasks", l.tasks.n)
 	}
 	waits := 0

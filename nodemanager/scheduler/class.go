@@ -45,6 +45,8 @@ type Spec struct {
 	Actor bool
 	// NoPipeline means that no task is pipelined behind another one in a lane.
 	NoPipeline bool
+	// NeedsPermits means that tasks are pipelined only on workers for which UsePermits was called.
+	NeedsPermits bool
 	// Pool supplies the resources; nil means the node's Ledger. A pool's resources were taken from the node when the pool was opened. They
 	// are not counted again, either for fairness or against reservations.
 	Pool *resource.Pool

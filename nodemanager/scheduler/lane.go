@@ -55,6 +55,11 @@ func (l *Lane) Shape() *resource.Shape { return l.shape }
 // Len returns the number of tasks in the lane.
 func (l *Lane) Len() int { return l.tasks.n }
 
+// pipelines reports whether the lane may have more than one task.
+func (l *Lane) pipelines() bool {
+	return !l.class.noPipeline && (l.worker.usesPermits || !l.class.spec.NeedsPermits)
+}
+
 // overdue reports whether the head has run for so long that no task may wait behind it.
 func (s *Scheduler) overdue(l *Lane, now int64) bool {
 	return now-l.headSince >= s.cfg.RevokeAfterNs
@@ -118,7 +123,7 @@ func (s *Scheduler) fillNewLanes(now int64) {
 	for more := true; more; {
 		more = false
 		for _, l := range s.newLanes {
-			if c := l.class; c.queue.n > 0 && l.tasks.n < c.depth && !s.reserve.forbids(s.ledger, c) && !l.ledger.Oversubscribed(l.shape) {
+			if c := l.class; c.queue.n > 0 && l.tasks.n < c.depth && l.pipelines() && !s.reserve.forbids(s.ledger, c) && !l.ledger.Oversubscribed(l.shape) {
 				s.assign(l, now)
 				more = true
 			}
@@ -134,7 +139,7 @@ func (s *Scheduler) fillNewLanes(now int64) {
 // and fuller frames.
 func (s *Scheduler) offer(l *Lane, now int64) {
 	c := l.class
-	if limit := s.laneLimit(c, now); limit > 1 && l.tasks.n <= limit/2 && l.acceptsTasks() {
+	if limit := s.laneLimit(c, now); limit > 1 && l.tasks.n <= limit/2 && l.pipelines() && l.acceptsTasks() {
 		c.notFull.add(l)
 	}
 }
@@ -185,7 +190,7 @@ func (s *Scheduler) removeFromLane(t *Task, now int64) {
 func (s *Scheduler) refillOrClose(l *Lane, now int64) {
 	c := l.class
 	if l.tasks.n == 0 {
-		if c.queue.n == 0 || c.noPipeline || !l.acceptsTasks() || !s.mayKeep(c) {
+		if c.queue.n == 0 || !l.pipelines() || !l.acceptsTasks() || !s.mayKeep(c) {
 			s.closeLane(l, now)
 			s.dispatch(now)
 			return

@@ -88,6 +88,7 @@ func (m *machine) addJob(set *resource.Set) {
 		}
 		m.classes = append(m.classes, m.s.Class(j, Spec{
 			Function: uint64(i), Shape: shape, Running: running, Kind: spec.kind, Actor: spec.actor, LocalOnly: spec.ofPeer, Forwarded: spec.ofPeer,
+			NeedsPermits: spec.kind == Isolated && len(m.classes)%2 == 1,
 		}))
 	}
 }
@@ -402,6 +403,9 @@ func (m *machine) actorActions() map[string]func(*rapid.T) {
 
 func (m *machine) started(w *workerModel) {
 	w.starting = false
+	if m.s.workers%2 == 1 {
+		w.w.UsePermits()
+	}
 	m.s.WorkerStarted(w.w, m.now)
 	m.applyEffects()
 }

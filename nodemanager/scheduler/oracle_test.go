@@ -265,6 +265,8 @@ func (o *oracle) pipelined(l *laneModel, c *Class) {
 	switch {
 	case l.actor || l.blocked || c.noPipeline || l.lane.Class() != c:
 		o.t.Fatalf("lane takes no tasks")
+	case c.spec.NeedsPermits && !l.lane.Worker().usesPermits:
+		o.t.Fatalf("task is pipelined on a worker without permits")
 	case c.runs == 0:
 		o.t.Fatalf("unmeasured tasks are pipelined")
 	case len(l.tasks) >= min(256, depth+depth/8+1):

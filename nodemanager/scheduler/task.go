@@ -54,6 +54,9 @@ func (t *Task) State() State { return t.state }
 // Lane returns the lane of a task that is Dispatched or Blocked, and nil otherwise.
 func (t *Task) Lane() *Lane { return t.lane }
 
+// Pipelined reports whether the task is in a lane, behind its head.
+func (t *Task) Pipelined() bool { return t.lane != nil && t.prev != nil }
+
 // taskList is a doubly linked list through Task.next and Task.prev. A task is in at most one list: its job's waiting list, its class's
 // queue or its lane.
 type taskList struct {

@@ -39,6 +39,7 @@ type Worker struct {
 	group        *group
 	state        workerState
 	served       bool // has received at least one task
+	usesPermits  bool // see Spec.NeedsPermits
 	lanes        laneSet
 	spare        []*Lane // closed lanes, kept for reuse
 	numbers      uint32  // number of lanes ever created
@@ -60,6 +61,9 @@ func (w *Worker) Env() string { return w.group.env }
 
 // State returns the name of the worker's state.
 func (w *Worker) State() string { return w.state.String() }
+
+// UsePermits lets the worker's lanes pipeline the classes with Spec.NeedsPermits. It must be called before WorkerStarted.
+func (w *Worker) UsePermits() { w.usesPermits = true }
 
 // Lanes returns the number of lanes that are leased on the worker.
 func (w *Worker) Lanes() int { return len(w.lanes.lanes) }

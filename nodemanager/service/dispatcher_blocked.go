@@ -99,6 +99,9 @@ func (dp *dispatcher) takeBackAll(w *worker, numbers []uint64) ([]*scheduler.Tas
 	for _, number := range numbers {
 		t := dp.running.get(number)
 		if t == nil {
+			if w.abandoned[number] != nil {
+				dp.onAbandonedDone(w, number, 0)
+			}
 			continue // The task has finished meanwhile.
 		}
 		if t.worker() != w {

@@ -36,6 +36,8 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.tasks.interrupt(taskBehind(e.Task), e)
 	case lifecycle.Kill:
 		n.workers.kill(workerBehind(e.Executor), e.Why)
+	case lifecycle.AwaitPermit:
+		n.dispatcher.awaitPermit(workerBehind(e.Executor), time.Duration(e.Delay))
 	case lifecycle.Retire:
 		n.log.Info("worker is retired", "worker", workerBehind(e.Executor).id, "reason", e.Why)
 	case lifecycle.Pause:

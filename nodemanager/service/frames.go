@@ -139,6 +139,8 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		return nil
 	case *mobulav1.Query_Resources:
 		r.Total, r.Available = n.status.quantities()
+	case *mobulav1.Query_StartPermit:
+		return n.dispatcher.onStartPermit(s, r)
 	case *mobulav1.Query_Explain:
 		n.queries.answerLater(s, q, r, func(ctx context.Context) error { n.explainer.onQuery(ctx, s, k.Explain, r); return nil })
 		return nil

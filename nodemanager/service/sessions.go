@@ -193,6 +193,10 @@ func (ss *sessionServer) openWorker(s *session, h *mobulav1.Hello) error {
 	}
 	s.job = w.job
 	w.session, w.ready = s, true
+	if h.GetUsesPermits() {
+		w.UsePermits()
+	}
+	s.conn.ReadAfterHangUp()
 	ss.storage.openSession(s)
 	ss.sched.WorkerStarted(w.sched, ss.loop.now())
 	return nil

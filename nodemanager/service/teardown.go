@@ -82,6 +82,9 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.jobs.driverGone(s.job, err)
 		default:
 			w.session, w.overflowed = nil, errors.Is(err, wire.ErrSlowPeer)
+			if !s.goodbye && !s.conn.ReadToEnd() {
+				w.FramesLost()
+			}
 			if w.exit != nil {
 				n.workerEnded(w.id, *w.exit)
 			} else if n.workers.get(w.id) == w {

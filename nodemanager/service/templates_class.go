@@ -42,7 +42,8 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 	spec := scheduler.Spec{Function: uint64(t.number), Shape: shape, Kind: scheduler.Shared, Env: envKey(variables), Actor: actor}
 	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || o.GetNumGpus() > 0 || t.language != mobulav1.Language_LANGUAGE_GO {
 		spec.Kind = scheduler.Isolated
-		spec.NoPipeline = t.retries == 0 // If a task ahead of it in the lane crashed the process, it could not be retried.
+		spec.NeedsPermits = t.retries == 0     // If the process dies, the node must know which tasks had started.
+		spec.NoPipeline = o.GetMaxCalls() == 1 // The worker exits before it reaches a second task.
 	}
 	if actor && o.NumCpus == nil {
 		running := request

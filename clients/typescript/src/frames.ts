@@ -66,8 +66,8 @@ export class Frames {
     this.#finished = true;
   }
 
-  /** Calls a function when all frames so far have left this process, or never will. */
-  whenWritten(then: () => void): void {
+  /** Calls a function when all frames so far have left this process, or with an error if they never will. */
+  whenWritten(then: (error?: Error | null) => void): void {
     this.#flush();
     this.#socket.write("", then);
   }

@@ -322,8 +322,8 @@ export class Session {
     return frame;
   }
 
-  /** Calls a function when every frame that is queued so far has left this process or has been dropped. */
-  whenWritten(then: () => void): void {
+  /** Calls a function when every frame that is queued so far has left this process or has been dropped. It gets the error of a failed write. */
+  whenWritten(then: (error?: Error | null) => void): void {
     this.#queue.whenEmpty(() => this.#frames.whenWritten(then));
   }
 

@@ -1,10 +1,20 @@
 // What the tests have workers in Node.js run.
+import { appendFileSync } from "node:fs";
+
 import * as mobula from "../src/index.js";
 import { heldBy } from "../src/refs.js";
 
 export const square = mobula.remote("square", (x: number) => x * x);
 
 export const pid = mobula.remote("pid", () => process.pid);
+
+/** Appends its number to a file, and then crashes, never yields to the event loop again, or returns the number. */
+export const note = mobula.remote("note", (path: string, number: number, behaviour: "crashes" | "is stuck" | "returns") => {
+  appendFileSync(path, `${number}\n`);
+  if (behaviour === "crashes") process.kill(process.pid, "SIGKILL");
+  if (behaviour !== "returns") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+  return number;
+});
 
 export function twice(x: number): number {
   return 2 * x;

@@ -38,6 +38,24 @@ test("tasks call each other, and release their CPUs while they wait", async () =
   assert.equal(await mobula.get(remote.depth.remote(5), { timeoutMs: 60_000 }), 5);
 });
 
+test("tasks without retries fail only by their own fault", async () => {
+  const path = join(directory, "runs");
+  const [stuck, crashing] = [900, [300, 600]];
+  const note = remote.note.options({ maxRetries: 0 });
+  const refs = Array.from({ length: 1000 }, (_, i) => note.remote(path, i, i === stuck ? "is stuck" : crashing.includes(i) ? "crashes" : "returns"));
+  const runs = () => (existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1).map(Number) : []);
+  await eventually("the stuck task has started", () => runs().includes(stuck));
+  for (const [i, ref] of refs.entries()) if (i === stuck) mobula.cancel(ref, { force: true });
+  for (const [i, ref] of refs.entries()) {
+    if (i === stuck || crashing.includes(i)) await assert.rejects(mobula.get(ref), { code: i === stuck ? "CANCELLED" : "WORKER_CRASHED" });
+    else assert.equal(await mobula.get(ref), i);
+  }
+  assert.deepEqual(
+    runs().sort((a, b) => a - b),
+    [...refs.keys()],
+  );
+});
+
 test("an actor keeps its state in a process of its own", async () => {
   const [ann, bob] = [remote.RemoteAccount.remote("Ann"), remote.RemoteAccount.remote("Bob")];
   ann.deposit.remote(10);

@@ -786,6 +786,8 @@ type Hello struct {
 	LinkId []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
 	// Between nodes: the ids of the job's links with the receiver that the sender has closed since it last opened one, 16 bytes each, at most 8.
 	ClosedLinkIds []byte `protobuf:"bytes,40,opt,name=closed_link_ids,json=closedLinkIds,proto3" json:"closed_link_ids,omitempty"`
+	// Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
+	UsesPermits   bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1028,6 +1030,13 @@ func (x *Hello) GetClosedLinkIds() []byte {
 		return x.ClosedLinkIds
 	}
 	return nil
+}
+
+func (x *Hello) GetUsesPermits() bool {
+	if x != nil {
+		return x.UsesPermits
+	}
+	return false
 }
 
 // Limits that hold on both sides; docs/protocol.md has the table of defaults.
@@ -2483,6 +2492,7 @@ type Query struct {
 	//	*Query_ListPlacementGroups
 	//	*Query_ListNamedActors
 	//	*Query_ServedModule
+	//	*Query_StartPermit
 	//	*Query_OfferCode
 	//	*Query_Reborrow
 	Kind          isQuery_Kind `protobuf_oneof:"kind"`
@@ -2624,6 +2634,15 @@ func (x *Query) GetServedModule() *ServedModule {
 	return nil
 }
 
+func (x *Query) GetStartPermit() *StartPermit {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_StartPermit); ok {
+			return x.StartPermit
+		}
+	}
+	return nil
+}
+
 func (x *Query) GetOfferCode() *OfferCode {
 	if x != nil {
 		if x, ok := x.Kind.(*Query_OfferCode); ok {
@@ -2696,6 +2715,11 @@ type Query_ServedModule struct {
 	ServedModule *ServedModule `protobuf:"bytes,11,opt,name=served_module,json=servedModule,proto3,oneof"`
 }
 
+type Query_StartPermit struct {
+	// A permit to start tasks. Only workers ask this.
+	StartPermit *StartPermit `protobuf:"bytes,12,opt,name=start_permit,json=startPermit,proto3,oneof"`
+}
+
 type Query_OfferCode struct {
 	// The hash of code on the driver's node. Only nodes ask this.
 	OfferCode *OfferCode `protobuf:"bytes,20,opt,name=offer_code,json=offerCode,proto3,oneof"`
@@ -2725,6 +2749,8 @@ func (*Query_ListPlacementGroups) isQuery_Kind() {}
 func (*Query_ListNamedActors) isQuery_Kind() {}
 
 func (*Query_ServedModule) isQuery_Kind() {}
+
+func (*Query_StartPermit) isQuery_Kind() {}
 
 func (*Query_OfferCode) isQuery_Kind() {}
 
@@ -3575,6 +3601,44 @@ func (*ResourcesQuery) Descriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
+// StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
+// also allows later tasks. A node that is killing the worker does not reply.
+type StartPermit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartPermit) Reset() {
+	*x = StartPermit{}
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartPermit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartPermit) ProtoMessage() {}
+
+func (x *StartPermit) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartPermit.ProtoReflect.Descriptor instead.
+func (*StartPermit) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+}
+
 // ExplainTask asks why a task has not finished.
 type ExplainTask struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3586,7 +3650,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3662,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3675,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -3644,6 +3708,8 @@ type Reply struct {
 	PlacementGroups []*PlacementGroupInfo `protobuf:"bytes,9,rep,name=placement_groups,json=placementGroups,proto3" json:"placement_groups,omitempty"`
 	// Actors with names.
 	NamedActors []*NamedActor `protobuf:"bytes,10,rep,name=named_actors,json=namedActors,proto3" json:"named_actors,omitempty"`
+	// Nanoseconds for which a StartPermit is valid, counted from before the query was sent.
+	PermitNs int64 `protobuf:"varint,11,opt,name=permit_ns,json=permitNs,proto3" json:"permit_ns,omitempty"`
 	// The objects that a Reborrow may borrow, as concatenated ids.
 	ObjectIds     []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3652,7 +3718,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3664,7 +3730,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3677,7 +3743,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -3750,6 +3816,13 @@ func (x *Reply) GetNamedActors() []*NamedActor {
 	return nil
 }
 
+func (x *Reply) GetPermitNs() int64 {
+	if x != nil {
+		return x.PermitNs
+	}
+	return 0
+}
+
 func (x *Reply) GetObjectIds() []byte {
 	if x != nil {
 		return x.ObjectIds
@@ -3772,7 +3845,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3857,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3870,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -3836,7 +3909,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +3921,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +3934,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -3902,7 +3975,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +3987,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +4000,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -3980,7 +4053,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3992,7 +4065,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4005,7 +4078,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -4069,7 +4142,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,7 +4154,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4094,7 +4167,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -4145,7 +4218,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4157,7 +4230,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4170,7 +4243,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -4198,7 +4271,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4210,7 +4283,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4223,7 +4296,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -4244,7 +4317,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4256,7 +4329,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4269,7 +4342,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -4291,7 +4364,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4303,7 +4376,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4316,7 +4389,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -4364,14 +4437,17 @@ type Execute struct {
 	// Nanoseconds that the task waited at the node after its arguments were ready, for the trace; at least 1.
 	QueuedNs int64 `protobuf:"varint,17,opt,name=queued_ns,json=queuedNs,proto3" json:"queued_ns,omitempty"`
 	// For the constructor of a restarted actor: its latest checkpoint. The field `position` is not used.
-	Checkpoint    *ResolvedArg `protobuf:"bytes,18,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	Checkpoint *ResolvedArg `protobuf:"bytes,18,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// Whether the task must not run twice and waits behind another task. Before the worker starts the task, it writes all pending frames to the socket.
+	// It then needs a permit that has not expired (StartPermit).
+	NeedsPermit   bool `protobuf:"varint,19,opt,name=needs_permit,json=needsPermit,proto3" json:"needs_permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4459,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4472,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -4525,6 +4601,13 @@ func (x *Execute) GetCheckpoint() *ResolvedArg {
 	return nil
 }
 
+func (x *Execute) GetNeedsPermit() bool {
+	if x != nil {
+		return x.NeedsPermit
+	}
+	return false
+}
+
 // Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
 type Checkpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4540,7 +4623,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4552,7 +4635,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4565,7 +4648,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -4612,7 +4695,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4707,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4720,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -4706,7 +4789,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4801,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4814,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -4772,7 +4855,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +4867,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +4880,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -4842,7 +4925,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +4937,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +4950,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -4918,7 +5001,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5013,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5026,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -4971,7 +5054,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4983,7 +5066,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4996,7 +5079,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -5017,7 +5100,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5029,7 +5112,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5042,7 +5125,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -5065,7 +5148,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5077,7 +5160,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5090,7 +5173,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -5120,7 +5203,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5132,7 +5215,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5145,7 +5228,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -5178,7 +5261,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5190,7 +5273,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5286,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -5238,7 +5321,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5333,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5346,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Exit) GetReason() string {
@@ -5281,7 +5364,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xe6\b\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x89\t\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5318,7 +5401,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x18\n" +
 	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
 	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12&\n" +
-	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x1a<\n" +
+	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
+	"\fuses_permits\x18) \x01(\bR\vusesPermits\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -5461,7 +5545,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +
 	"\vKIND_STDERR\x10\x02\x12\x10\n" +
-	"\fKIND_WARNING\x10\x03\"\xa0\x06\n" +
+	"\fKIND_WARNING\x10\x03\"\xdd\x06\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -5474,7 +5558,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x15list_placement_groups\x18\t \x01(\v2\x1e.mobula.v1.ListPlacementGroupsH\x00R\x13listPlacementGroups\x12H\n" +
 	"\x11list_named_actors\x18\n" +
 	" \x01(\v2\x1a.mobula.v1.ListNamedActorsH\x00R\x0flistNamedActors\x12>\n" +
-	"\rserved_module\x18\v \x01(\v2\x17.mobula.v1.ServedModuleH\x00R\fservedModule\x125\n" +
+	"\rserved_module\x18\v \x01(\v2\x17.mobula.v1.ServedModuleH\x00R\fservedModule\x12;\n" +
+	"\fstart_permit\x18\f \x01(\v2\x16.mobula.v1.StartPermitH\x00R\vstartPermit\x125\n" +
 	"\n" +
 	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x121\n" +
 	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrowB\x06\n" +
@@ -5548,9 +5633,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x12OP_COMPARE_AND_SET\x10\x04\x12\r\n" +
 	"\tOP_DELETE\x10\x05\x12\v\n" +
 	"\aOP_LIST\x10\x06\"\x10\n" +
-	"\x0eResourcesQuery\"*\n" +
+	"\x0eResourcesQuery\"\r\n" +
+	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xdc\x04\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xf9\x04\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -5562,7 +5648,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05state\x18\b \x01(\fR\x05state\x12H\n" +
 	"\x10placement_groups\x18\t \x03(\v2\x1d.mobula.v1.PlacementGroupInfoR\x0fplacementGroups\x128\n" +
 	"\fnamed_actors\x18\n" +
-	" \x03(\v2\x15.mobula.v1.NamedActorR\vnamedActors\x12\x1d\n" +
+	" \x03(\v2\x15.mobula.v1.NamedActorR\vnamedActors\x12\x1b\n" +
+	"\tpermit_ns\x18\v \x01(\x03R\bpermitNs\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x1e \x01(\fR\tobjectIds\x1a8\n" +
 	"\n" +
@@ -5610,7 +5697,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\asegment\x18\x01 \x01(\rR\asegment\"(\n" +
 	"\aCollect\x12\x1d\n" +
 	"\n" +
-	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\x92\x05\n" +
+	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\xb5\x05\n" +
 	"\aExecute\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x1a\n" +
@@ -5635,7 +5722,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tqueued_ns\x18\x11 \x01(\x03R\bqueuedNs\x126\n" +
 	"\n" +
 	"checkpoint\x18\x12 \x01(\v2\x16.mobula.v1.ResolvedArgR\n" +
-	"checkpoint\x1a<\n" +
+	"checkpoint\x12!\n" +
+	"\fneeds_permit\x18\x13 \x01(\bR\vneedsPermit\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Z\n" +
@@ -5762,7 +5850,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -5806,95 +5894,97 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*GetActor)(nil),              // 39: mobula.v1.GetActor
 	(*KeyValue)(nil),              // 40: mobula.v1.KeyValue
 	(*ResourcesQuery)(nil),        // 41: mobula.v1.ResourcesQuery
-	(*ExplainTask)(nil),           // 42: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 43: mobula.v1.Reply
-	(*ActorFound)(nil),            // 44: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 45: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 46: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 47: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 48: mobula.v1.Grant
-	(*Freed)(nil),                 // 49: mobula.v1.Freed
-	(*Unpin)(nil),                 // 50: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 51: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 52: mobula.v1.Collect
-	(*Execute)(nil),               // 53: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 54: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 55: mobula.v1.Done
-	(*Yield)(nil),                 // 56: mobula.v1.Yield
-	(*Consumed)(nil),              // 57: mobula.v1.Consumed
-	(*Blocked)(nil),               // 58: mobula.v1.Blocked
-	(*Awaited)(nil),               // 59: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 60: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 61: mobula.v1.Revoke
-	(*Revoked)(nil),               // 62: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 63: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 64: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 65: mobula.v1.Exit
-	nil,                           // 66: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 67: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 68: mobula.v1.Reply.TotalEntry
-	nil,                           // 69: mobula.v1.Reply.AvailableEntry
-	nil,                           // 70: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 71: mobula.v1.Language
-	(*ErrorValue)(nil),            // 72: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 73: mobula.v1.RefArg
-	(*Template)(nil),              // 74: mobula.v1.Template
-	(*Block)(nil),                 // 75: mobula.v1.Block
-	(*ResolvedArg)(nil),           // 76: mobula.v1.ResolvedArg
+	(*StartPermit)(nil),           // 42: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 43: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 44: mobula.v1.Reply
+	(*ActorFound)(nil),            // 45: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 46: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 47: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 48: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 49: mobula.v1.Grant
+	(*Freed)(nil),                 // 50: mobula.v1.Freed
+	(*Unpin)(nil),                 // 51: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 52: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 53: mobula.v1.Collect
+	(*Execute)(nil),               // 54: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 55: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 56: mobula.v1.Done
+	(*Yield)(nil),                 // 57: mobula.v1.Yield
+	(*Consumed)(nil),              // 58: mobula.v1.Consumed
+	(*Blocked)(nil),               // 59: mobula.v1.Blocked
+	(*Awaited)(nil),               // 60: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 61: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 62: mobula.v1.Revoke
+	(*Revoked)(nil),               // 63: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 64: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 65: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 66: mobula.v1.Exit
+	nil,                           // 67: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 68: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 69: mobula.v1.Reply.TotalEntry
+	nil,                           // 70: mobula.v1.Reply.AvailableEntry
+	nil,                           // 71: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 72: mobula.v1.Language
+	(*ErrorValue)(nil),            // 73: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 74: mobula.v1.RefArg
+	(*Template)(nil),              // 75: mobula.v1.Template
+	(*Block)(nil),                 // 76: mobula.v1.Block
+	(*ResolvedArg)(nil),           // 77: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	71, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	72, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	8,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	66, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	67, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	10, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	72, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	72, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	73, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	73, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	73, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	74, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	2,  // 8: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	72, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	73, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	4,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	5,  // 11: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
 	39, // 12: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
 	40, // 13: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
 	41, // 14: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	42, // 15: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	43, // 15: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
 	31, // 16: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
 	32, // 17: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
 	34, // 18: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
 	35, // 19: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
 	37, // 20: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
 	29, // 21: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	30, // 22: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	28, // 23: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	33, // 24: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 25: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	67, // 26: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	3,  // 27: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	6,  // 28: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	33, // 29: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	7,  // 30: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	72, // 31: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	44, // 32: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	45, // 33: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	68, // 34: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	69, // 35: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	36, // 36: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	38, // 37: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	74, // 38: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	72, // 39: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	75, // 40: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	76, // 41: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	70, // 42: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	76, // 43: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	59, // 44: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	59, // 45: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	72, // 46: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	42, // 22: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	30, // 23: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	28, // 24: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	33, // 25: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	3,  // 26: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	68, // 27: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	3,  // 28: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	6,  // 29: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	33, // 30: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	7,  // 31: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	73, // 32: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	45, // 33: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	46, // 34: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	69, // 35: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	70, // 36: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	36, // 37: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	38, // 38: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	75, // 39: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	73, // 40: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	76, // 41: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	77, // 42: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	71, // 43: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	77, // 44: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	60, // 45: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	60, // 46: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	73, // 47: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -5915,6 +6005,7 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_ListPlacementGroups)(nil),
 		(*Query_ListNamedActors)(nil),
 		(*Query_ServedModule)(nil),
+		(*Query_StartPermit)(nil),
 		(*Query_OfferCode)(nil),
 		(*Query_Reborrow)(nil),
 	}
@@ -5924,7 +6015,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -83,6 +83,18 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.UsesPermits {
+		i--
+		if m.UsesPermits {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xc8
+	}
 	if len(m.ClosedLinkIds) > 0 {
 		i = writeSpan(dAtA, i, m.ClosedLinkIds)
 		i--
@@ -1631,6 +1643,28 @@ func (m *Query_ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+func (m *Query_StartPermit) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *Query_StartPermit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	if m.StartPermit != nil {
+		size, err := m.StartPermit.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x62
+	} else {
+		i = writeVarint(dAtA, i, 0)
+		i--
+		dAtA[i] = 0x62
+	}
+	return len(dAtA) - i, nil
+}
 func (m *Query_OfferCode) MarshalToVT(dAtA []byte) (int, error) {
 	return marshalTo(dAtA, m)
 }
@@ -2270,6 +2304,32 @@ func (m *ResourcesQuery) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
+func (m *StartPermit) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	return marshal(m)
+}
+
+func (m *StartPermit) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *StartPermit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	return len(dAtA) - i, nil
+}
+
 func (m *ExplainTask) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -2330,6 +2390,11 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xf2
+	}
+	if m.PermitNs != 0 {
+		i = writeVarint(dAtA, i, uint64(m.PermitNs))
+		i--
+		dAtA[i] = 0x58
 	}
 	if len(m.NamedActors) > 0 {
 		for iNdEx := len(m.NamedActors) - 1; iNdEx >= 0; iNdEx-- {
@@ -2869,6 +2934,18 @@ func (m *Execute) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.NeedsPermit {
+		i--
+		if m.NeedsPermit {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
 	}
 	if m.Checkpoint != nil {
 		size, err := m.Checkpoint.MarshalToSizedBufferVT(dAtA[:i])
@@ -3728,6 +3805,9 @@ func (m *Hello) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + varintSize(uint64(l))
 	}
+	if m.UsesPermits {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4368,6 +4448,20 @@ func (m *Query_ServedModule) SizeVT() (n int) {
 	}
 	return n
 }
+func (m *Query_StartPermit) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.StartPermit != nil {
+		l = m.StartPermit.SizeVT()
+		n += 1 + l + varintSize(uint64(l))
+	} else {
+		n += 3
+	}
+	return n
+}
 func (m *Query_OfferCode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4682,6 +4776,16 @@ func (m *ResourcesQuery) SizeVT() (n int) {
 	return n
 }
 
+func (m *StartPermit) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	n += len(m.unknownFields)
+	return n
+}
+
 func (m *ExplainTask) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4754,6 +4858,9 @@ func (m *Reply) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + varintSize(uint64(l))
 		}
+	}
+	if m.PermitNs != 0 {
+		n += 1 + varintSize(uint64(m.PermitNs))
 	}
 	l = len(m.ObjectIds)
 	if l > 0 {
@@ -5021,6 +5128,9 @@ func (m *Execute) SizeVT() (n int) {
 	if m.Checkpoint != nil {
 		l = m.Checkpoint.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.NeedsPermit {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5796,6 +5906,18 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				m.ClosedLinkIds = []byte{}
 			}
 			iNdEx = postIndex
+		case 41:
+			if wireType != 0 {
+				return wrongWireType("UsesPermits", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.UsesPermits = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -8119,6 +8241,27 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				m.Kind = &Query_ServedModule{ServedModule: v}
 			}
 			iNdEx = postIndex
+		case 12:
+			if wireType != 2 {
+				return wrongWireType("StartPermit", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if oneof, ok := m.Kind.(*Query_StartPermit); ok {
+				if err := oneof.StartPermit.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				v := &StartPermit{}
+				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+				m.Kind = &Query_StartPermit{StartPermit: v}
+			}
+			iNdEx = postIndex
 		case 20:
 			if wireType != 2 {
 				return wrongWireType("OfferCode", wireType)
@@ -9156,6 +9299,41 @@ func (m *ResourcesQuery) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+func (m *StartPermit) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return strayEndGroup("StartPermit")
+		}
+		if fieldNum <= 0 {
+			return illegalTag("StartPermit", fieldNum, wire)
+		}
+		switch fieldNum {
+		default:
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
+			if err != nil {
+				return err
+			}
+			iNdEx = next
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
 func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9474,6 +9652,17 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 11:
+			if wireType != 0 {
+				return wrongWireType("PermitNs", wireType)
+			}
+			m.PermitNs = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.PermitNs |= int64(varint)
+				iNdEx = next
+			}
 		case 30:
 			if wireType != 2 {
 				return wrongWireType("ObjectIds", wireType)
@@ -10768,6 +10957,26 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 19:
+			if wireType != 0 {
+				return wrongWireType("NeedsPermit", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.NeedsPermit = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -12364,6 +12573,9 @@ func (m *KeyValue) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *ResourcesQuery) UnmarshalVTUnsafe(dAtA []byte) error {
+	return m.UnmarshalVT(dAtA)
+}
+func (m *StartPermit) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *ExplainTask) UnmarshalVTUnsafe(dAtA []byte) error {

@@ -416,6 +416,27 @@ func NestRefs(ctx context.Context, v mobula.Ref[int], opts ...mobula.Option) mob
 	return stub.Submit1[mobula.Ref[mobula.Ref[int]]](call)
 }
 
+// NoteRemote submits Note as a task and returns at once.
+//
+// Note appends its number to a file. It then exits the process, ignores its context for a long time, or returns the number.
+func NoteRemote(ctx context.Context, path string, number int, behaviour string, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Note, 3, opts)
+	stub.Arg(call, path)
+	stub.Arg(call, number)
+	stub.Arg(call, behaviour)
+	return stub.Submit1[int](call)
+}
+
+// NoteRefs is NoteRemote with refs for arguments: the task starts when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func NoteRefs(ctx context.Context, path mobula.Ref[string], number mobula.Ref[int], behaviour mobula.Ref[string], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Note, 3, opts)
+	stub.ArgRef(call, path)
+	stub.ArgRef(call, number)
+	stub.ArgRef(call, behaviour)
+	return stub.Submit1[int](call)
+}
+
 // PacesRemote submits Paces as a task and returns at once.
 //
 // Paces counts without end, and tells the gate of each number before it is given, and of the end of the loop.
@@ -1412,6 +1433,7 @@ var mobulaFuncs struct {
 	MakeLog         *stub.Func
 	Measure         *stub.Func
 	Nest            *stub.Func
+	Note            *stub.Func
 	Paces           *stub.Func
 	Pack            *stub.Func
 	Panic           *stub.Func
@@ -1899,6 +1921,28 @@ func init() {
 				return err
 			}
 			result, err := Nest(ctx, v)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Note = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Note",
+		Fingerprint: 0x30251054cc2813cc,
+		Params:      []string{"path", "number", "behaviour"},
+		Returns:     1,
+		Options:     []mobula.Option{mobula.IsolateProcess()},
+		Types:       []reflect.Type{reflect.TypeFor[func(string, int, string) int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			path := stub.Next[string](in)
+			number := stub.Next[int](in)
+			behaviour := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := Note(path, number, behaviour)
 			if err != nil {
 				return out.Fail(err)
 			}
@@ -2916,6 +2960,8 @@ func _() {
 	var _ MeasureHasChanged_RunGoGenerate = Measure
 	type NestHasChanged_RunGoGenerate func(context.Context, int) (mobula.Ref[mobula.Ref[int]], error)
 	var _ NestHasChanged_RunGoGenerate = Nest
+	type NoteHasChanged_RunGoGenerate func(string, int, string) (int, error)
+	var _ NoteHasChanged_RunGoGenerate = Note
 	type PacesHasChanged_RunGoGenerate func(context.Context, string) iter.Seq2[int, error]
 	var _ PacesHasChanged_RunGoGenerate = Paces
 	type PackHasChanged_RunGoGenerate func(context.Context, int) (Box, error)
@@ -3117,6 +3163,7 @@ func init() {
 {"name":"MakeLog","id":"github.com/mobula-dev/mobula/tests/integration/work.MakeLog","doc":"MakeLog makes a log and returns its handle, so that it outlives the task that made it.","parameters":[{"name":"first","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/integration/work.Log"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Measure","id":"github.com/mobula-dev/mobula/tests/integration/work.Measure","doc":"Measure passes a gate while it has its argument, and returns the argument's length.","parameters":[{"name":"address","type":{"kind":"KIND_STRING"}},{"name":"name","type":{"kind":"KIND_STRING"}},{"name":"b","type":{"kind":"KIND_BYTES"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Nest","id":"github.com/mobula-dev/mobula/tests/integration/work.Nest","doc":"Nest returns a ref to a ref to a value.","parameters":[{"name":"v","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_REF","element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
+{"name":"Note","id":"github.com/mobula-dev/mobula/tests/integration/work.Note","doc":"Note appends its number to a file. It then exits the process, ignores its context for a long time, or returns the number.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}},{"name":"number","type":{"kind":"KIND_INT","bits":64}},{"name":"behaviour","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"isolation":"process"},"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Paces","id":"github.com/mobula-dev/mobula/tests/integration/work.Paces","doc":"Paces counts without end, and tells the gate of each number before it is given, and of the end of the loop.","parameters":[{"name":"address","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true,"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Pack","id":"github.com/mobula-dev/mobula/tests/integration/work.Pack","doc":"Pack makes refs and returns them in a box.","parameters":[{"name":"from","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Box"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Panic","id":"github.com/mobula-dev/mobula/tests/integration/work.Panic","doc":"Panic panics with a text, or with an error when the text is \"error\".","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},

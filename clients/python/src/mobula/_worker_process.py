@@ -119,7 +119,11 @@ def main(role: takeover.Role) -> NoReturn:
             role.ready()
             connection = role.connection
         hello = session_pb2.Hello(
-            role=session_pb2.ROLE_WORKER, secret=role.secret, worker_id=role.worker, program=os.path.basename(sys.argv[0] or "python")
+            role=session_pb2.ROLE_WORKER,
+            secret=role.secret,
+            worker_id=role.worker,
+            program=os.path.basename(sys.argv[0] or "python"),
+            uses_permits=True,
         )
         s = Session(connection, hello)
         if role.socket:

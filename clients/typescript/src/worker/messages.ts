@@ -28,6 +28,8 @@ export interface Execute {
   gpus: readonly number[];
   /** The state that a restarted actor has saved. */
   checkpoint: Resolved | undefined;
+  /** Whether the task may start only with a permit. */
+  needsPermit: boolean;
 }
 
 export function decodeExecute(payload: Uint8Array): Execute {
@@ -46,6 +48,7 @@ export function decodeExecute(payload: Uint8Array): Execute {
     keywords: [],
     gpus: [],
     checkpoint: undefined,
+    needsPermit: false,
   };
   for (const message = new Reader(payload); message.next(); ) {
     if (message.field === 1) execute.task = message.encoded;
@@ -62,6 +65,7 @@ export function decodeExecute(payload: Uint8Array): Execute {
     else if (message.field === 14) execute.gpus = new Reader(message.bytes).packed();
     else if (message.field === 15) execute.keywords.push(message.text);
     else if (message.field === 18) execute.checkpoint = decodeResolved(message.bytes);
+    else if (message.field === 19) execute.needsPermit = message.number !== 0;
   }
   return execute;
 }

@@ -21,6 +21,7 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   const { session } = worker;
   const { execute, template } = call;
   const uses: Entry[] = [];
+  if (execute.needsPermit && !(await worker.permit.acquire())) return; // the session has ended, so the process exits
   const started = performance.now();
   let outcome: Pick<TaskOutcome, "results" | "failed" | "errorNames">;
   if (execute.gpus.length > 0 && worker.gpuIds.length === 0) worker.gpuIds = assignGpus(execute.gpus); // before the task's module is loaded

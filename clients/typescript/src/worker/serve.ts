@@ -24,6 +24,7 @@ export async function serveNode(role: Role, finder: Finder): Promise<void> {
     workingDir: process.cwd(),
     workerId: role.worker,
     readsFiles: true,
+    usesPermits: true,
     resultCreditBytes: BigInt(RESULT_WINDOW),
   };
   const early: Parameters<Worker["take"]>[] = [];

@@ -11,6 +11,7 @@ import type { Checkpointer } from "./checkpoint.js";
 import { Contracts } from "./contracts.js";
 import type { Finder } from "./find.js";
 import { decodeCancelTask, decodeExecute, type Execute, encodeBlocked, encodeRevoked, encodeUnblocked } from "./messages.js";
+import { Permit } from "./permit.js";
 import { perform } from "./run.js";
 import { decodeConsumed, StreamCredit } from "./stream-credit.js";
 
@@ -127,6 +128,7 @@ export class Worker {
   readonly finder: Finder;
   readonly contracts: Contracts;
   readonly streamCredit: StreamCredit;
+  readonly permit: Permit;
   /** The actor that lives in this process. */
   actor: object | undefined;
   /** The names of the actor's concurrency groups. */
@@ -152,6 +154,7 @@ export class Worker {
     this.finder = finder;
     this.contracts = new Contracts(session, finder);
     this.streamCredit = new StreamCredit(session);
+    this.permit = new Permit(session);
   }
 
   /** Handles a frame that only workers get. */

@@ -76,7 +76,7 @@ func (w *Worker) finish(c *call, o *outcome) {
 	w.leaving = w.leaving || done.ExitWorker
 	delete(w.calls, m.GetHandle())
 	w.ended(c)
-	more := len(c.lane.queue) > 0
+	more := len(c.lane.queue) > 0 && !c.lane.queue[0].frame.GetNeedsPermit() // such a call writes the outcome itself
 	w.mu.Unlock()
 	if c.cancel != nil {
 		c.cancel(core.ErrReturned)

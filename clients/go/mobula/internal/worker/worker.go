@@ -22,8 +22,9 @@ import (
 
 // Worker runs the calls that its node sends.
 type Worker struct {
-	rt   *core.Runtime
-	gpus gpus
+	rt     *core.Runtime
+	gpus   gpus
+	permit permit
 
 	mu             sync.Mutex // guards the fields below
 	templates      map[uint32]*template
@@ -244,7 +245,9 @@ func (w *Worker) runLane(l *lane) {
 		}
 		c.begun = true
 		w.mu.Unlock()
-		w.run(c)
+		if !c.frame.GetNeedsPermit() || w.permit.acquire(w.rt.Session) == nil { // a failed session stops the process
+			w.run(c)
+		}
 	}
 }
 

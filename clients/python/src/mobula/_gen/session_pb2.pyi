@@ -139,7 +139,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids", "uses_permits")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -177,6 +177,7 @@ class Hello(_message.Message):
     LOCATES_FIELD_NUMBER: _ClassVar[int]
     LINK_ID_FIELD_NUMBER: _ClassVar[int]
     CLOSED_LINK_IDS_FIELD_NUMBER: _ClassVar[int]
+    USES_PERMITS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
     role: Role
@@ -207,7 +208,8 @@ class Hello(_message.Message):
     locates: bool
     link_id: bytes
     closed_link_ids: bytes
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: _Optional[bool] = ..., locates: _Optional[bool] = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ...) -> None: ...
+    uses_permits: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: _Optional[bool] = ..., locates: _Optional[bool] = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: _Optional[bool] = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -484,7 +486,7 @@ class Notice(_message.Message):
     def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "offer_code", "reborrow")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -496,6 +498,7 @@ class Query(_message.Message):
     LIST_PLACEMENT_GROUPS_FIELD_NUMBER: _ClassVar[int]
     LIST_NAMED_ACTORS_FIELD_NUMBER: _ClassVar[int]
     SERVED_MODULE_FIELD_NUMBER: _ClassVar[int]
+    START_PERMIT_FIELD_NUMBER: _ClassVar[int]
     OFFER_CODE_FIELD_NUMBER: _ClassVar[int]
     REBORROW_FIELD_NUMBER: _ClassVar[int]
     id: int
@@ -509,9 +512,10 @@ class Query(_message.Message):
     list_placement_groups: ListPlacementGroups
     list_named_actors: ListNamedActors
     served_module: ServedModule
+    start_permit: StartPermit
     offer_code: OfferCode
     reborrow: Reborrow
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ...) -> None: ...
 
 class Reborrow(_message.Message):
     __slots__ = ("object_ids", "path")
@@ -674,6 +678,10 @@ class ResourcesQuery(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class StartPermit(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class ExplainTask(_message.Message):
     __slots__ = ("object_id",)
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -681,7 +689,7 @@ class ExplainTask(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ...) -> None: ...
 
 class Reply(_message.Message):
-    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "object_ids")
+    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "object_ids")
     class TotalEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -706,6 +714,7 @@ class Reply(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     PLACEMENT_GROUPS_FIELD_NUMBER: _ClassVar[int]
     NAMED_ACTORS_FIELD_NUMBER: _ClassVar[int]
+    PERMIT_NS_FIELD_NUMBER: _ClassVar[int]
     OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
     id: int
     error: _value_pb2.ErrorValue
@@ -717,8 +726,9 @@ class Reply(_message.Message):
     state: bytes
     placement_groups: _containers.RepeatedCompositeFieldContainer[PlacementGroupInfo]
     named_actors: _containers.RepeatedCompositeFieldContainer[NamedActor]
+    permit_ns: int
     object_ids: bytes
-    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
 
 class ActorFound(_message.Message):
     __slots__ = ("actor_id", "template")
@@ -808,7 +818,7 @@ class Collect(_message.Message):
     def __init__(self, held_bytes: _Optional[int] = ...) -> None: ...
 
 class Execute(_message.Message):
-    __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint")
+    __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint", "needs_permit")
     class ResourcesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -834,6 +844,7 @@ class Execute(_message.Message):
     MAY_RUN_AGAIN_FIELD_NUMBER: _ClassVar[int]
     QUEUED_NS_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_PERMIT_FIELD_NUMBER: _ClassVar[int]
     handle: int
     lane: int
     template: int
@@ -852,7 +863,8 @@ class Execute(_message.Message):
     may_run_again: bool
     queued_ns: int
     checkpoint: _task_pb2.ResolvedArg
-    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: _Optional[bool] = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ...) -> None: ...
+    needs_permit: bool
+    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: _Optional[bool] = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: _Optional[bool] = ...) -> None: ...
 
 class Checkpoint(_message.Message):
     __slots__ = ("actor_id", "object_id", "value")

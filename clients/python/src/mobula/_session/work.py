@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, task_pb2, value_pb2
 from mobula._session.items import Items
+from mobula._session.permit import Permit
 from mobula._session.shared_types import FORMAT_MSGPACK, Message, PackedValue, Stored, Waiter, encode_value
 from mobula._wire import frames, tags
 from mobula._wire.frames import ProtocolError, frame, varint
@@ -30,6 +31,7 @@ class Work:
     Attributes:
         inbox: the messages that have arrived and were not taken yet, in order.
         items: sends the items that tasks yield.
+        permit: must be acquired before a task with `needs_permit` starts.
         templates: the templates that the node announced, by number.
         control: is called on the main thread with each CancelTask, ActorGone and Exit as soon as it arrives, either from a signal handler while a
             task runs or from inside a get. It returns True if it handled the message. Otherwise next_execute returns the message. An exception that
@@ -43,6 +45,7 @@ class Work:
         self._payloads = payloads
         self.inbox: deque[Message] = deque()
         self.items = Items(connection, payloads, item_credit_bytes)
+        self.permit = Permit(connection)
         self.templates: dict[int, task_pb2.Template] = {}
         self.control: Callable[[Message], bool] | None = None
         self.news = False
@@ -100,10 +103,13 @@ class Work:
         self._connection.in_loop = callback is not None
 
     def take_back(self, handle: int) -> session_pb2.Execute | None:
-        """Removes a cancelled task from the inbox and returns it. Returns None if the task is not in the inbox."""
+        """Removes a cancelled task from the inbox and returns it. Returns None if the task is not in the inbox.
+
+        A function task that must not run twice stays, because its outcome must be written before a later task starts.
+        """
         for message in list(self.inbox):
             if isinstance(message, session_pb2.Execute) and message.handle == handle:
-                return message if self._take(message) else None
+                return message if (message.may_run_again or message.actor_id) and self._take(message) else None
         return None
 
     def _take(self, message: Message) -> bool:

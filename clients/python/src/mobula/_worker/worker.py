@@ -67,6 +67,7 @@ class Worker:
         self.gpus = assigned.Gpus()
         self.threads = threads.Threads()
         self._ending = False
+        self._spent = False  # the node was told that this process has reached max_calls
         self.pending_exits: list[Callable[[], None]] = []  # each reports a call that exited the actor, once no other call is running
         session.work.control = self._control
 
@@ -86,6 +87,11 @@ class Worker:
         while True:
             message = work.next_execute()
             if type(message) is execute:
+                if self._spent:
+                    self.session.flush()
+                    return 0  # the node runs the queued tasks elsewhere
+                if message.needs_permit:
+                    work.permit.acquire()
                 if self.lanes is not None:
                     self.lanes.submit(message)
                 elif message.template not in self.entries and self._is_async_creation(message):
@@ -324,7 +330,9 @@ class Worker:
                 self.work.done_scalar(task.handle, packed, run_ns)
                 return
             packed = [_values.Packed(_values.MSGPACK, packed, [], [], len(packed))]
-        self.work.done(execute, packed, run_ns, exit_actor=task.exits, exit_worker=0 < entry.max_calls <= entry.runs)
+        spent = 0 < entry.max_calls <= entry.runs
+        self.work.done(execute, packed, run_ns, exit_actor=task.exits, exit_worker=spent)
+        self._spent |= spent
 
     def fail(self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int) -> None:
         """Sends the error of a task, or exits the process if the task requested that."""
@@ -349,6 +357,7 @@ class Worker:
 
         error = run.pack_error(e, entry, execute, task, self.actor_repr)
         entry.runs += 1
+        spent = 0 < entry.max_calls <= entry.runs
         try:
             self.work.done(
                 execute,
@@ -356,8 +365,9 @@ class Worker:
                 run_ns,
                 error=error,
                 error_names=errors.exception_names(e),
-                exit_worker=0 < entry.max_calls <= entry.runs,
+                exit_worker=spent,
             )
+            self._spent |= spent
         finally:
             _drop_frames(e)
 

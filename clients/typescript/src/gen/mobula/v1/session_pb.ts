@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file mobula/v1/session.proto.
  */
 export const file_mobula_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSL9BQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwSFgoOZHJpdmVyX25vZGVfaWQYGSABKAwSGwoTZHJpdmVyX25vZGVfYWRkcmVzcxgaIAEoCRIVCg1yZXBsYWNlc19ob21lGBsgASgIEg8KB2xvY2F0ZXMYHCABKAgSDwoHbGlua19pZBgdIAEoDBIXCg9jbG9zZWRfbGlua19pZHMYKCABKAwaMAoOV29ya2VyRW52RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK5AQoGTGltaXRzEhMKC2ZyYW1lX2J5dGVzGAEgASgNEhQKDGlubGluZV9ieXRlcxgCIAEoDRISCgpuYW1lX2J5dGVzGAMgASgNEgwKBGFyZ3MYBCABKA0SDwoHcmV0dXJucxgFIAEoDRIWCg5yZWZzX3Blcl92YWx1ZRgGIAEoDRIRCglqb2JfYnl0ZXMYByABKAQSEQoJam9iX3Rhc2tzGAggASgEEhMKC3N0b3JlX2J5dGVzGAkgASgEIswCCgdXZWxjb21lEg8KB25vZGVfaWQYASABKAwSEgoKc2Vzc2lvbl9pZBgCIAEoBBIOCgZqb2JfaWQYAyABKAwSDwoHaWRfcm9vdBgEIAEoDBINCgVidWlsZBgFIAEoCRIhCgZsaW1pdHMYBiABKAsyES5tb2J1bGEudjEuTGltaXRzEhQKDGNyZWRpdF9ieXRlcxgHIAEoBBIUCgxjcmVkaXRfY291bnQYCCABKAQSEQoJbmFtZXNwYWNlGAkgASgJEg8KB2FkZHJlc3MYCiABKAkSEAoIbm9kZV9waWQYCyABKAUSGQoRaXRlbV9jcmVkaXRfYnl0ZXMYDCABKAQSFwoPbmV0d29ya19hZGRyZXNzGA0gASgJEhIKCmNsdXN0ZXJfaWQYDiABKAwSDwoHbG9jYXRlcxgPIAEoCBIOCgZmZW5jZXMYECABKAgiLwoHUmVmdXNlZBIkCgVlcnJvchgBIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIlwKB0dvb2RieWUSDgoGcmVhc29uGAEgASgJEiQKBWVycm9yGAIgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUSGwoTZXhpdF9zdGF0dXNfdW5rbm93bhgDIAEoCCIoCghDYWxsU2l0ZRIKCgJpZBgBIAEoDRIQCghsb2NhdGlvbhgCIAEoCSKpAgoGU3VibWl0EhAKCHNlcXVlbmNlGAEgASgEEg8KB3Rhc2tfaWQYAiABKAwSEAoIdGVtcGxhdGUYAyABKA0SDAoEYXJncxgEIAEoDBIjCghyZWZfYXJncxgFIAMoCzIRLm1vYnVsYS52MS5SZWZBcmcSEAoIYWN0b3JfaWQYBiABKAwSEgoKdGltZW91dF9ucxgHIAEoAxITCgt0cmFjZXBhcmVudBgIIAEoCRISCgp0cmFjZXN0YXRlGAkgASgJEhEKCWNhbGxfc2l0ZRgKIAEoDRIOCgZwYXJlbnQYCyABKAQSEAoIa2V5d29yZHMYDCADKAkSEwoLaW5jYXJuYXRpb24YDSABKA0SDgoGc3BhcmVkGA4gASgNEg4KBmNhbGxlchgUIAEoByI6CgNQdXQSEQoJb2JqZWN0X2lkGAEgASgMEg0KBXZhbHVlGAIgASgMEhEKCWNhbGxfc2l0ZRgDIAEoDSInCgRIb2xkEhIKCm9iamVjdF9pZHMYASABKAwSCwoDcGluGAIgASgIIh0KB1JlbGVhc2USEgoKb2JqZWN0X2lkcxgBIAEoDCItCgNHZXQSEgoKb2JqZWN0X2lkcxgBIAEoDBISCgpyZWFkeV9vbmx5GAIgASgIIj0KBkNhbmNlbBIRCglvYmplY3RfaWQYASABKAwSDQoFZm9yY2UYAiABKAgSEQoJcmVjdXJzaXZlGAMgASgIIjEKCUtpbGxBY3RvchIQCghhY3Rvcl9pZBgBIAEoDBISCgpub19yZXN0YXJ0GAIgASgIIkkKBkNyZWRpdBINCgVhY2tlZBgBIAEoBBINCgVieXRlcxgCIAEoBBINCgVjb3VudBgDIAEoBBISCgppdGVtX2J5dGVzGAQgASgEIrwBCgdWYWNhbmN5EhAKCHRlbXBsYXRlGAEgASgNEg0KBXRhc2tzGAIgASgNEgwKBGFza3MYAyABKAgSJQoIZHJhaW5pbmcYBCABKA4yEy5tb2J1bGEudjEuRHJhaW5pbmcSJgoHcmVmdXNhbBgFIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlEhIKCmNvbmN1cnJlbnQYBiABKA0SDwoHb3ZlcmR1ZRgHIAEoCBIOCgZyZWNhbGwYCCABKAgisgIKCExvY2F0aW9uEiIKAm9wGAEgASgOMhYubW9idWxhLnYxLkxvY2F0aW9uLk9wEhEKCW9iamVjdF9pZBgCIAEoDBINCgVzdGFtcBgDIAEoDRIOCgZudW1iZXIYBCABKAQSDwoHbm9kZV9pZBgFIAEoDBIPCgdhZGRyZXNzGAYgASgJEg0KBWF2b2lkGAcgASgMEhEKCXJlY2VpdmluZxgIIAEoCBINCgV2YWx1ZRgJIAEoDCJ9CgJPcBISCg5PUF9VTlNQRUNJRklFRBAAEgoKBk9QX0FTSxABEgwKCE9QX0ZPVU5EEAISDgoKT1BfTUlTU0lORxADEg0KCU9QX0NPUElFRBAEEhAKDE9QX0FCQU5ET05FRBAFEgsKB09QX0tFRVAQBhILCgdPUF9LRVBUEAciWQoGUmVzdWx0EhAKCHNlcXVlbmNlGAEgASgEEg0KBWluZGV4GAIgASgNEhEKCW9iamVjdF9pZBgDIAEoDBINCgV2YWx1ZRgEIAEoDBIMCgRzaXplGAUgASgEIqwBCgZOb3RpY2USJAoEa2luZBgBIAEoDjIWLm1vYnVsYS52MS5Ob3RpY2UuS2luZBILCgNwaWQYAiABKAUSDgoGc291cmNlGAMgASgJEg0KBWxpbmVzGAQgAygJIlAKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg8KC0tJTkRfU1RET1VUEAESDwoLS0lORF9TVERFUlIQAhIQCgxLSU5EX1dBUk5JTkcQAyL4BAoFUXVlcnkSCgoCaWQYASABKAQSKAoJZ2V0X2FjdG9yGAIgASgLMhMubW9idWxhLnYxLkdldEFjdG9ySAASKAoJa2V5X3ZhbHVlGAMgASgLMhMubW9idWxhLnYxLktleVZhbHVlSAASLgoJcmVzb3VyY2VzGAQgASgLMhkubW9idWxhLnYxLlJlc291cmNlc1F1ZXJ5SAASKQoHZXhwbGFpbhgFIAEoCzIWLm1vYnVsYS52MS5FeHBsYWluVGFza0gAEiUKBXN0YXRlGAYgASgLMhQubW9idWxhLnYxLlN0YXRlQ2FsbEgAEkEKFmNyZWF0ZV9wbGFjZW1lbnRfZ3JvdXAYByABKAsyHy5tb2J1bGEudjEuQ3JlYXRlUGxhY2VtZW50R3JvdXBIABJBChZyZW1vdmVfcGxhY2VtZW50X2dyb3VwGAggASgLMh8ubW9idWxhLnYxLlJlbW92ZVBsYWNlbWVudEdyb3VwSAASPwoVbGlzdF9wbGFjZW1lbnRfZ3JvdXBzGAkgASgLMh4ubW9idWxhLnYxLkxpc3RQbGFjZW1lbnRHcm91cHNIABI3ChFsaXN0X25hbWVkX2FjdG9ycxgKIAEoCzIaLm1vYnVsYS52MS5MaXN0TmFtZWRBY3RvcnNIABIwCg1zZXJ2ZWRfbW9kdWxlGAsgASgLMhcubW9idWxhLnYxLlNlcnZlZE1vZHVsZUgAEioKCm9mZmVyX2NvZGUYFCABKAsyFC5tb2J1bGEudjEuT2ZmZXJDb2RlSAASJwoIcmVib3Jyb3cYHiABKAsyEy5tb2J1bGEudjEuUmVib3Jyb3dIAEIGCgRraW5kIiwKCFJlYm9ycm93EhIKCm9iamVjdF9pZHMYASABKAwSDAoEcGF0aBgCIAEoDCI+CgxTZXJ2ZWRNb2R1bGUSDgoGc2NoZW1hGAEgASgJEhAKCGNvbnRyYWN0GAIgASgJEgwKBGZpbGUYAyABKAkiLAoJT2ZmZXJDb2RlEgwKBHBhdGgYASABKAkSEQoJZGlyZWN0b3J5GAIgASgIIiwKCVN0YXRlQ2FsbBIOCgZtZXRob2QYASABKAkSDwoHcmVxdWVzdBgCIAEoDCKrAQoUQ3JlYXRlUGxhY2VtZW50R3JvdXASGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEiIKB2J1bmRsZXMYAiADKAsyES5tb2J1bGEudjEuQnVuZGxlEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSDAoEbmFtZRgEIAEoCRIQCghkZXRhY2hlZBgFIAEoCCJvCgZCdW5kbGUSMwoJcmVzb3VyY2VzGAEgAygLMiAubW9idWxhLnYxLkJ1bmRsZS5SZXNvdXJjZXNFbnRyeRowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIjIKFFJlbW92ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDCI/ChNMaXN0UGxhY2VtZW50R3JvdXBzEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJIsoCChJQbGFjZW1lbnRHcm91cEluZm8SGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEgwKBG5hbWUYAiABKAkSMwoIc3RyYXRlZ3kYAyABKA4yIS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBTdHJhdGVneRIyCgVzdGF0ZRgEIAEoDjIjLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8uU3RhdGUSIgoHYnVuZGxlcxgFIAMoCzIRLm1vYnVsYS52MS5CdW5kbGUSFAoMYnVuZGxlX25vZGVzGAYgAygMEg4KBnJlYXNvbhgHIAEoCSJXCgVTdGF0ZRIVChFTVEFURV9VTlNQRUNJRklFRBAAEhEKDVNUQVRFX1BFTkRJTkcQARIRCg1TVEFURV9DUkVBVEVEEAISEQoNU1RBVEVfUkVNT1ZFRBADIikKD0xpc3ROYW1lZEFjdG9ycxIWCg5hbGxfbmFtZXNwYWNlcxgBIAEoCCItCgpOYW1lZEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIj0KCEdldEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJEhAKCGFjdG9yX2lkGAMgASgMIuoBCghLZXlWYWx1ZRIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5LZXlWYWx1ZS5PcBIRCgluYW1lc3BhY2UYAiABKAkSCwoDa2V5GAMgASgJEg0KBXZhbHVlGAQgASgMEg8KB3ZlcnNpb24YBSABKAQiegoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9HRVQQARIKCgZPUF9QVVQQAhIUChBPUF9QVVRfSUZfQUJTRU5UEAMSFgoST1BfQ09NUEFSRV9BTkRfU0VUEAQSDQoJT1BfREVMRVRFEAUSCwoHT1BfTElTVBAGIhAKDlJlc291cmNlc1F1ZXJ5IiAKC0V4cGxhaW5UYXNrEhEKCW9iamVjdF9pZBgBIAEoDCLhAwoFUmVwbHkSCgoCaWQYASABKAQSJAoFZXJyb3IYAiABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIkCgVhY3RvchgDIAEoCzIVLm1vYnVsYS52MS5BY3RvckZvdW5kEikKB2VudHJpZXMYBCADKAsyGC5tb2J1bGEudjEuS2V5VmFsdWVFbnRyeRIqCgV0b3RhbBgFIAMoCzIbLm1vYnVsYS52MS5SZXBseS5Ub3RhbEVudHJ5EjIKCWF2YWlsYWJsZRgGIAMoCzIfLm1vYnVsYS52MS5SZXBseS5BdmFpbGFibGVFbnRyeRIMCgR0ZXh0GAcgASgJEg0KBXN0YXRlGAggASgMEjcKEHBsYWNlbWVudF9ncm91cHMYCSADKAsyHS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvEisKDG5hbWVkX2FjdG9ycxgKIAMoCzIVLm1vYnVsYS52MS5OYW1lZEFjdG9yEhIKCm9iamVjdF9pZHMYHiABKAwaLAoKVG90YWxFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBGjAKDkF2YWlsYWJsZUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEiVAoKQWN0b3JGb3VuZBIQCghhY3Rvcl9pZBgBIAEoDBINCgVjbGFzcxgCIAEoCRIlCgh0ZW1wbGF0ZRgDIAEoCzITLm1vYnVsYS52MS5UZW1wbGF0ZSI8Cg1LZXlWYWx1ZUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBIPCgd2ZXJzaW9uGAMgASgEIkcKB1NlZ21lbnQSDwoHc2VnbWVudBgBIAEoDRIMCgRzaXplGAIgASgEEgwKBGZpbGUYAyABKAgSDwoHbm9kZV9mZBgEIAEoDSJzCgxHcmFudFJlcXVlc3QSCgoCaWQYASABKAQSDQoFYnl0ZXMYAiABKAQSEQoJY2FsbF9zaXRlGAMgASgNEhIKCnRpbWVvdXRfbnMYBCABKAMSEAoId2l0aGRyYXcYBSABKAgSDwoHYnlfbm9kZRgGIAEoCCJqCgVHcmFudBIKCgJpZBgBIAEoBBINCgVieXRlcxgCIAEoBBIPCgdzZWdtZW50GAMgASgNEiQKBWVycm9yGAQgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUSDwoHbm9kZV9mZBgFIAEoDSI8CgVGcmVlZBIgCgZibG9ja3MYASADKAsyEC5tb2J1bGEudjEuQmxvY2sSEQoJZ2l2ZV9iYWNrGAIgASgIIhsKBVVucGluEhIKCm9iamVjdF9pZHMYASABKAwiHgoLU2VnbWVudEdvbmUSDwoHc2VnbWVudBgBIAEoDSIdCgdDb2xsZWN0EhIKCmhlbGRfYnl0ZXMYASABKAQi1QMKB0V4ZWN1dGUSDgoGaGFuZGxlGAEgASgEEgwKBGxhbmUYAiABKA0SEAoIdGVtcGxhdGUYAyABKA0SDwoHdGFza19pZBgEIAEoDBIPCgdhdHRlbXB0GAUgASgNEgwKBGFyZ3MYBiABKAwSKAoIcmVzb2x2ZWQYByADKAsyFi5tb2J1bGEudjEuUmVzb2x2ZWRBcmcSEAoIYWN0b3JfaWQYCCABKAwSEwoLaW5jYXJuYXRpb24YCSABKA0SEgoKdGltZW91dF9ucxgKIAEoAxITCgt0cmFjZXBhcmVudBgLIAEoCRISCgp0cmFjZXN0YXRlGAwgASgJEjQKCXJlc291cmNlcxgNIAMoCzIhLm1vYnVsYS52MS5FeGVjdXRlLlJlc291cmNlc0VudHJ5EgwKBGdwdXMYDiADKA0SEAoIa2V5d29yZHMYDyADKAkSFQoNbWF5X3J1bl9hZ2FpbhgQIAEoCBIRCglxdWV1ZWRfbnMYESABKAMSKgoKY2hlY2twb2ludBgSIAEoCzIWLm1vYnVsYS52MS5SZXNvbHZlZEFyZxowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIkAKCkNoZWNrcG9pbnQSEAoIYWN0b3JfaWQYASABKAwSEQoJb2JqZWN0X2lkGAIgASgMEg0KBXZhbHVlGAMgASgMIoUBCgREb25lEg4KBmhhbmRsZRgBIAEoBBIPCgdyZXN1bHRzGAIgAygMEg4KBmZhaWxlZBgDIAEoCBIOCgZydW5fbnMYBCABKAMSEgoKZXhpdF9hY3RvchgFIAEoCBITCgtlcnJvcl9uYW1lcxgGIAMoCRITCgtleGl0X3dvcmtlchgHIAEoCCI1CgVZaWVsZBIOCgZoYW5kbGUYASABKAQSDQoFaW5kZXgYAiABKA0SDQoFdmFsdWUYAyABKAwiPAoIQ29uc3VtZWQSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWl0ZW1zGAIgASgEEg4KBmhhbmRsZRgDIAEoBCKBAQoHQmxvY2tlZBIOCgZoYW5kbGUYASABKAQSEAoIcmV0dXJuZWQYAiADKAQSIwoHYXdhaXRlZBgDIAMoCzISLm1vYnVsYS52MS5Bd2FpdGVkEiEKBWFza2VkGAQgASgLMhIubW9idWxhLnYxLkF3YWl0ZWQSDAoEcm9vbRgFIAEoCCIrCgdBd2FpdGVkEhIKCm9iamVjdF9pZHMYASABKAwSDAoEbmVlZBgCIAEoDSIbCglVbmJsb2NrZWQSDgoGaGFuZGxlGAEgASgEIhYKBlJldm9rZRIMCgRsYW5lGAEgASgNIikKB1Jldm9rZWQSDAoEbGFuZRgBIAEoDRIQCghyZXR1cm5lZBgCIAMoBCIsCgpDYW5jZWxUYXNrEg4KBmhhbmRsZRgBIAEoBBIOCgZyZWFzb24YAiABKAkiWAoJQWN0b3JHb25lEhAKCGFjdG9yX2lkGAEgASgMEhMKC2luY2FybmF0aW9uGAIgASgNEiQKBWRlYXRoGAMgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUiFgoERXhpdBIOCgZyZWFzb24YASABKAkqyQcKCUZyYW1lS2luZBIaChZGUkFNRV9LSU5EX1VOU1BFQ0lGSUVEEAASFAoQRlJBTUVfS0lORF9IRUxMTxABEhYKEkZSQU1FX0tJTkRfV0VMQ09NRRACEhYKEkZSQU1FX0tJTkRfUkVGVVNFRBADEhYKEkZSQU1FX0tJTkRfR09PREJZRRAEEhcKE0ZSQU1FX0tJTkRfVEVNUExBVEUQCBIYChRGUkFNRV9LSU5EX0NBTExfU0lURRAJEhUKEUZSQU1FX0tJTkRfU1VCTUlUEAoSEgoORlJBTUVfS0lORF9QVVQQCxITCg9GUkFNRV9LSU5EX0hPTEQQDBIWChJGUkFNRV9LSU5EX1JFTEVBU0UQDRISCg5GUkFNRV9LSU5EX0dFVBAOEhUKEUZSQU1FX0tJTkRfQ0FOQ0VMEA8SGQoVRlJBTUVfS0lORF9LSUxMX0FDVE9SEBASFQoRRlJBTUVfS0lORF9DUkVESVQQERIVChFGUkFNRV9LSU5EX1JFU1VMVBASEhQKEEZSQU1FX0tJTkRfUVVFUlkQExIUChBGUkFNRV9LSU5EX1JFUExZEBQSFQoRRlJBTUVfS0lORF9OT1RJQ0UQFRIXChNGUkFNRV9LSU5EX0NPTlNVTUVEEBYSFgoSRlJBTUVfS0lORF9WQUNBTkNZEBcSFwoTRlJBTUVfS0lORF9MT0NBVElPThAYEhYKEkZSQU1FX0tJTkRfU0VHTUVOVBAgEhwKGEZSQU1FX0tJTkRfR1JBTlRfUkVRVUVTVBAhEhQKEEZSQU1FX0tJTkRfR1JBTlQQIhIUChBGUkFNRV9LSU5EX0ZSRUVEECMSFAoQRlJBTUVfS0lORF9VTlBJThAkEhsKF0ZSQU1FX0tJTkRfU0VHTUVOVF9HT05FECUSFgoSRlJBTUVfS0lORF9DT0xMRUNUECYSFgoSRlJBTUVfS0lORF9FWEVDVVRFEDASEwoPRlJBTUVfS0lORF9ET05FEDESFgoSRlJBTUVfS0lORF9CTE9DS0VEEDISGAoURlJBTUVfS0lORF9VTkJMT0NLRUQQMxIVChFGUkFNRV9LSU5EX1JFVk9LRRA0EhYKEkZSQU1FX0tJTkRfUkVWT0tFRBA1EhoKFkZSQU1FX0tJTkRfQ0FOQ0VMX1RBU0sQNhITCg9GUkFNRV9LSU5EX0VYSVQQNxIZChVGUkFNRV9LSU5EX0FDVE9SX0dPTkUQOBIUChBGUkFNRV9LSU5EX1lJRUxEEDkSGQoVRlJBTUVfS0lORF9DSEVDS1BPSU5UEDoqTQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9EUklWRVIQARIPCgtST0xFX1dPUktFUhACEg0KCVJPTEVfTk9ERRADKl8KCERyYWluaW5nEhgKFERSQUlOSU5HX1VOU1BFQ0lGSUVEEAASEgoORFJBSU5JTkdfQkVHVU4QARIRCg1EUkFJTklOR19MQVNUEAISEgoORFJBSU5JTkdfUVVJRVQQAyrgAQoWUGxhY2VtZW50R3JvdXBTdHJhdGVneRIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfVU5TUEVDSUZJRUQQABIhCh1QTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfUEFDSxABEiMKH1BMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TUFJFQUQQAhIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1BBQ0sQAxIqCiZQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1NQUkVBRBAEQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_task, file_mobula_v1_value]);
+  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSKTBgoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwSFgoOZHJpdmVyX25vZGVfaWQYGSABKAwSGwoTZHJpdmVyX25vZGVfYWRkcmVzcxgaIAEoCRIVCg1yZXBsYWNlc19ob21lGBsgASgIEg8KB2xvY2F0ZXMYHCABKAgSDwoHbGlua19pZBgdIAEoDBIXCg9jbG9zZWRfbGlua19pZHMYKCABKAwSFAoMdXNlc19wZXJtaXRzGCkgASgIGjAKDldvcmtlckVudkVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiuQEKBkxpbWl0cxITCgtmcmFtZV9ieXRlcxgBIAEoDRIUCgxpbmxpbmVfYnl0ZXMYAiABKA0SEgoKbmFtZV9ieXRlcxgDIAEoDRIMCgRhcmdzGAQgASgNEg8KB3JldHVybnMYBSABKA0SFgoOcmVmc19wZXJfdmFsdWUYBiABKA0SEQoJam9iX2J5dGVzGAcgASgEEhEKCWpvYl90YXNrcxgIIAEoBBITCgtzdG9yZV9ieXRlcxgJIAEoBCLMAgoHV2VsY29tZRIPCgdub2RlX2lkGAEgASgMEhIKCnNlc3Npb25faWQYAiABKAQSDgoGam9iX2lkGAMgASgMEg8KB2lkX3Jvb3QYBCABKAwSDQoFYnVpbGQYBSABKAkSIQoGbGltaXRzGAYgASgLMhEubW9idWxhLnYxLkxpbWl0cxIUCgxjcmVkaXRfYnl0ZXMYByABKAQSFAoMY3JlZGl0X2NvdW50GAggASgEEhEKCW5hbWVzcGFjZRgJIAEoCRIPCgdhZGRyZXNzGAogASgJEhAKCG5vZGVfcGlkGAsgASgFEhkKEWl0ZW1fY3JlZGl0X2J5dGVzGAwgASgEEhcKD25ldHdvcmtfYWRkcmVzcxgNIAEoCRISCgpjbHVzdGVyX2lkGA4gASgMEg8KB2xvY2F0ZXMYDyABKAgSDgoGZmVuY2VzGBAgASgIIi8KB1JlZnVzZWQSJAoFZXJyb3IYASABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZSJcCgdHb29kYnllEg4KBnJlYXNvbhgBIAEoCRIkCgVlcnJvchgCIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlEhsKE2V4aXRfc3RhdHVzX3Vua25vd24YAyABKAgiKAoIQ2FsbFNpdGUSCgoCaWQYASABKA0SEAoIbG9jYXRpb24YAiABKAkiqQIKBlN1Ym1pdBIQCghzZXF1ZW5jZRgBIAEoBBIPCgd0YXNrX2lkGAIgASgMEhAKCHRlbXBsYXRlGAMgASgNEgwKBGFyZ3MYBCABKAwSIwoIcmVmX2FyZ3MYBSADKAsyES5tb2J1bGEudjEuUmVmQXJnEhAKCGFjdG9yX2lkGAYgASgMEhIKCnRpbWVvdXRfbnMYByABKAMSEwoLdHJhY2VwYXJlbnQYCCABKAkSEgoKdHJhY2VzdGF0ZRgJIAEoCRIRCgljYWxsX3NpdGUYCiABKA0SDgoGcGFyZW50GAsgASgEEhAKCGtleXdvcmRzGAwgAygJEhMKC2luY2FybmF0aW9uGA0gASgNEg4KBnNwYXJlZBgOIAEoDRIOCgZjYWxsZXIYFCABKAciOgoDUHV0EhEKCW9iamVjdF9pZBgBIAEoDBINCgV2YWx1ZRgCIAEoDBIRCgljYWxsX3NpdGUYAyABKA0iJwoESG9sZBISCgpvYmplY3RfaWRzGAEgASgMEgsKA3BpbhgCIAEoCCIdCgdSZWxlYXNlEhIKCm9iamVjdF9pZHMYASABKAwiLQoDR2V0EhIKCm9iamVjdF9pZHMYASABKAwSEgoKcmVhZHlfb25seRgCIAEoCCI9CgZDYW5jZWwSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWZvcmNlGAIgASgIEhEKCXJlY3Vyc2l2ZRgDIAEoCCIxCglLaWxsQWN0b3ISEAoIYWN0b3JfaWQYASABKAwSEgoKbm9fcmVzdGFydBgCIAEoCCJJCgZDcmVkaXQSDQoFYWNrZWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDQoFY291bnQYAyABKAQSEgoKaXRlbV9ieXRlcxgEIAEoBCK8AQoHVmFjYW5jeRIQCgh0ZW1wbGF0ZRgBIAEoDRINCgV0YXNrcxgCIAEoDRIMCgRhc2tzGAMgASgIEiUKCGRyYWluaW5nGAQgASgOMhMubW9idWxhLnYxLkRyYWluaW5nEiYKB3JlZnVzYWwYBSABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRISCgpjb25jdXJyZW50GAYgASgNEg8KB292ZXJkdWUYByABKAgSDgoGcmVjYWxsGAggASgIIrICCghMb2NhdGlvbhIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5Mb2NhdGlvbi5PcBIRCglvYmplY3RfaWQYAiABKAwSDQoFc3RhbXAYAyABKA0SDgoGbnVtYmVyGAQgASgEEg8KB25vZGVfaWQYBSABKAwSDwoHYWRkcmVzcxgGIAEoCRINCgVhdm9pZBgHIAEoDBIRCglyZWNlaXZpbmcYCCABKAgSDQoFdmFsdWUYCSABKAwifQoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9BU0sQARIMCghPUF9GT1VORBACEg4KCk9QX01JU1NJTkcQAxINCglPUF9DT1BJRUQQBBIQCgxPUF9BQkFORE9ORUQQBRILCgdPUF9LRUVQEAYSCwoHT1BfS0VQVBAHIlkKBlJlc3VsdBIQCghzZXF1ZW5jZRgBIAEoBBINCgVpbmRleBgCIAEoDRIRCglvYmplY3RfaWQYAyABKAwSDQoFdmFsdWUYBCABKAwSDAoEc2l6ZRgFIAEoBCKsAQoGTm90aWNlEiQKBGtpbmQYASABKA4yFi5tb2J1bGEudjEuTm90aWNlLktpbmQSCwoDcGlkGAIgASgFEg4KBnNvdXJjZRgDIAEoCRINCgVsaW5lcxgEIAMoCSJQCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABIPCgtLSU5EX1NURE9VVBABEg8KC0tJTkRfU1RERVJSEAISEAoMS0lORF9XQVJOSU5HEAMiqAUKBVF1ZXJ5EgoKAmlkGAEgASgEEigKCWdldF9hY3RvchgCIAEoCzITLm1vYnVsYS52MS5HZXRBY3RvckgAEigKCWtleV92YWx1ZRgDIAEoCzITLm1vYnVsYS52MS5LZXlWYWx1ZUgAEi4KCXJlc291cmNlcxgEIAEoCzIZLm1vYnVsYS52MS5SZXNvdXJjZXNRdWVyeUgAEikKB2V4cGxhaW4YBSABKAsyFi5tb2J1bGEudjEuRXhwbGFpblRhc2tIABIlCgVzdGF0ZRgGIAEoCzIULm1vYnVsYS52MS5TdGF0ZUNhbGxIABJBChZjcmVhdGVfcGxhY2VtZW50X2dyb3VwGAcgASgLMh8ubW9idWxhLnYxLkNyZWF0ZVBsYWNlbWVudEdyb3VwSAASQQoWcmVtb3ZlX3BsYWNlbWVudF9ncm91cBgIIAEoCzIfLm1vYnVsYS52MS5SZW1vdmVQbGFjZW1lbnRHcm91cEgAEj8KFWxpc3RfcGxhY2VtZW50X2dyb3VwcxgJIAEoCzIeLm1vYnVsYS52MS5MaXN0UGxhY2VtZW50R3JvdXBzSAASNwoRbGlzdF9uYW1lZF9hY3RvcnMYCiABKAsyGi5tb2J1bGEudjEuTGlzdE5hbWVkQWN0b3JzSAASMAoNc2VydmVkX21vZHVsZRgLIAEoCzIXLm1vYnVsYS52MS5TZXJ2ZWRNb2R1bGVIABIuCgxzdGFydF9wZXJtaXQYDCABKAsyFi5tb2J1bGEudjEuU3RhcnRQZXJtaXRIABIqCgpvZmZlcl9jb2RlGBQgASgLMhQubW9idWxhLnYxLk9mZmVyQ29kZUgAEicKCHJlYm9ycm93GB4gASgLMhMubW9idWxhLnYxLlJlYm9ycm93SABCBgoEa2luZCIsCghSZWJvcnJvdxISCgpvYmplY3RfaWRzGAEgASgMEgwKBHBhdGgYAiABKAwiPgoMU2VydmVkTW9kdWxlEg4KBnNjaGVtYRgBIAEoCRIQCghjb250cmFjdBgCIAEoCRIMCgRmaWxlGAMgASgJIiwKCU9mZmVyQ29kZRIMCgRwYXRoGAEgASgJEhEKCWRpcmVjdG9yeRgCIAEoCCIsCglTdGF0ZUNhbGwSDgoGbWV0aG9kGAEgASgJEg8KB3JlcXVlc3QYAiABKAwiqwEKFENyZWF0ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIiCgdidW5kbGVzGAIgAygLMhEubW9idWxhLnYxLkJ1bmRsZRIzCghzdHJhdGVneRgDIAEoDjIhLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cFN0cmF0ZWd5EgwKBG5hbWUYBCABKAkSEAoIZGV0YWNoZWQYBSABKAgibwoGQnVuZGxlEjMKCXJlc291cmNlcxgBIAMoCzIgLm1vYnVsYS52MS5CdW5kbGUuUmVzb3VyY2VzRW50cnkaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASIyChRSZW1vdmVQbGFjZW1lbnRHcm91cBIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwiPwoTTGlzdFBsYWNlbWVudEdyb3VwcxIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwSDAoEbmFtZRgCIAEoCSLKAgoSUGxhY2VtZW50R3JvdXBJbmZvEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSMgoFc3RhdGUYBCABKA4yIy5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvLlN0YXRlEiIKB2J1bmRsZXMYBSADKAsyES5tb2J1bGEudjEuQnVuZGxlEhQKDGJ1bmRsZV9ub2RlcxgGIAMoDBIOCgZyZWFzb24YByABKAkiVwoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIRCg1TVEFURV9QRU5ESU5HEAESEQoNU1RBVEVfQ1JFQVRFRBACEhEKDVNUQVRFX1JFTU9WRUQQAyIpCg9MaXN0TmFtZWRBY3RvcnMSFgoOYWxsX25hbWVzcGFjZXMYASABKAgiLQoKTmFtZWRBY3RvchIMCgRuYW1lGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCSI9CghHZXRBY3RvchIMCgRuYW1lGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCRIQCghhY3Rvcl9pZBgDIAEoDCLqAQoIS2V5VmFsdWUSIgoCb3AYASABKA4yFi5tb2J1bGEudjEuS2V5VmFsdWUuT3ASEQoJbmFtZXNwYWNlGAIgASgJEgsKA2tleRgDIAEoCRINCgV2YWx1ZRgEIAEoDBIPCgd2ZXJzaW9uGAUgASgEInoKAk9wEhIKDk9QX1VOU1BFQ0lGSUVEEAASCgoGT1BfR0VUEAESCgoGT1BfUFVUEAISFAoQT1BfUFVUX0lGX0FCU0VOVBADEhYKEk9QX0NPTVBBUkVfQU5EX1NFVBAEEg0KCU9QX0RFTEVURRAFEgsKB09QX0xJU1QQBiIQCg5SZXNvdXJjZXNRdWVyeSINCgtTdGFydFBlcm1pdCIgCgtFeHBsYWluVGFzaxIRCglvYmplY3RfaWQYASABKAwi9AMKBVJlcGx5EgoKAmlkGAEgASgEEiQKBWVycm9yGAIgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUSJAoFYWN0b3IYAyABKAsyFS5tb2J1bGEudjEuQWN0b3JGb3VuZBIpCgdlbnRyaWVzGAQgAygLMhgubW9idWxhLnYxLktleVZhbHVlRW50cnkSKgoFdG90YWwYBSADKAsyGy5tb2J1bGEudjEuUmVwbHkuVG90YWxFbnRyeRIyCglhdmFpbGFibGUYBiADKAsyHy5tb2J1bGEudjEuUmVwbHkuQXZhaWxhYmxlRW50cnkSDAoEdGV4dBgHIAEoCRINCgVzdGF0ZRgIIAEoDBI3ChBwbGFjZW1lbnRfZ3JvdXBzGAkgAygLMh0ubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwSW5mbxIrCgxuYW1lZF9hY3RvcnMYCiADKAsyFS5tb2J1bGEudjEuTmFtZWRBY3RvchIRCglwZXJtaXRfbnMYCyABKAMSEgoKb2JqZWN0X2lkcxgeIAEoDBosCgpUb3RhbEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEaMAoOQXZhaWxhYmxlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJUCgpBY3RvckZvdW5kEhAKCGFjdG9yX2lkGAEgASgMEg0KBWNsYXNzGAIgASgJEiUKCHRlbXBsYXRlGAMgASgLMhMubW9idWxhLnYxLlRlbXBsYXRlIjwKDUtleVZhbHVlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQiRwoHU2VnbWVudBIPCgdzZWdtZW50GAEgASgNEgwKBHNpemUYAiABKAQSDAoEZmlsZRgDIAEoCBIPCgdub2RlX2ZkGAQgASgNInMKDEdyYW50UmVxdWVzdBIKCgJpZBgBIAEoBBINCgVieXRlcxgCIAEoBBIRCgljYWxsX3NpdGUYAyABKA0SEgoKdGltZW91dF9ucxgEIAEoAxIQCgh3aXRoZHJhdxgFIAEoCBIPCgdieV9ub2RlGAYgASgIImoKBUdyYW50EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEg8KB3NlZ21lbnQYAyABKA0SJAoFZXJyb3IYBCABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIPCgdub2RlX2ZkGAUgASgNIjwKBUZyZWVkEiAKBmJsb2NrcxgBIAMoCzIQLm1vYnVsYS52MS5CbG9jaxIRCglnaXZlX2JhY2sYAiABKAgiGwoFVW5waW4SEgoKb2JqZWN0X2lkcxgBIAEoDCIeCgtTZWdtZW50R29uZRIPCgdzZWdtZW50GAEgASgNIh0KB0NvbGxlY3QSEgoKaGVsZF9ieXRlcxgBIAEoBCLrAwoHRXhlY3V0ZRIOCgZoYW5kbGUYASABKAQSDAoEbGFuZRgCIAEoDRIQCgh0ZW1wbGF0ZRgDIAEoDRIPCgd0YXNrX2lkGAQgASgMEg8KB2F0dGVtcHQYBSABKA0SDAoEYXJncxgGIAEoDBIoCghyZXNvbHZlZBgHIAMoCzIWLm1vYnVsYS52MS5SZXNvbHZlZEFyZxIQCghhY3Rvcl9pZBgIIAEoDBITCgtpbmNhcm5hdGlvbhgJIAEoDRISCgp0aW1lb3V0X25zGAogASgDEhMKC3RyYWNlcGFyZW50GAsgASgJEhIKCnRyYWNlc3RhdGUYDCABKAkSNAoJcmVzb3VyY2VzGA0gAygLMiEubW9idWxhLnYxLkV4ZWN1dGUuUmVzb3VyY2VzRW50cnkSDAoEZ3B1cxgOIAMoDRIQCghrZXl3b3JkcxgPIAMoCRIVCg1tYXlfcnVuX2FnYWluGBAgASgIEhEKCXF1ZXVlZF9ucxgRIAEoAxIqCgpjaGVja3BvaW50GBIgASgLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnEhQKDG5lZWRzX3Blcm1pdBgTIAEoCBowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIkAKCkNoZWNrcG9pbnQSEAoIYWN0b3JfaWQYASABKAwSEQoJb2JqZWN0X2lkGAIgASgMEg0KBXZhbHVlGAMgASgMIoUBCgREb25lEg4KBmhhbmRsZRgBIAEoBBIPCgdyZXN1bHRzGAIgAygMEg4KBmZhaWxlZBgDIAEoCBIOCgZydW5fbnMYBCABKAMSEgoKZXhpdF9hY3RvchgFIAEoCBITCgtlcnJvcl9uYW1lcxgGIAMoCRITCgtleGl0X3dvcmtlchgHIAEoCCI1CgVZaWVsZBIOCgZoYW5kbGUYASABKAQSDQoFaW5kZXgYAiABKA0SDQoFdmFsdWUYAyABKAwiPAoIQ29uc3VtZWQSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWl0ZW1zGAIgASgEEg4KBmhhbmRsZRgDIAEoBCKBAQoHQmxvY2tlZBIOCgZoYW5kbGUYASABKAQSEAoIcmV0dXJuZWQYAiADKAQSIwoHYXdhaXRlZBgDIAMoCzISLm1vYnVsYS52MS5Bd2FpdGVkEiEKBWFza2VkGAQgASgLMhIubW9idWxhLnYxLkF3YWl0ZWQSDAoEcm9vbRgFIAEoCCIrCgdBd2FpdGVkEhIKCm9iamVjdF9pZHMYASABKAwSDAoEbmVlZBgCIAEoDSIbCglVbmJsb2NrZWQSDgoGaGFuZGxlGAEgASgEIhYKBlJldm9rZRIMCgRsYW5lGAEgASgNIikKB1Jldm9rZWQSDAoEbGFuZRgBIAEoDRIQCghyZXR1cm5lZBgCIAMoBCIsCgpDYW5jZWxUYXNrEg4KBmhhbmRsZRgBIAEoBBIOCgZyZWFzb24YAiABKAkiWAoJQWN0b3JHb25lEhAKCGFjdG9yX2lkGAEgASgMEhMKC2luY2FybmF0aW9uGAIgASgNEiQKBWRlYXRoGAMgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUiFgoERXhpdBIOCgZyZWFzb24YASABKAkqyQcKCUZyYW1lS2luZBIaChZGUkFNRV9LSU5EX1VOU1BFQ0lGSUVEEAASFAoQRlJBTUVfS0lORF9IRUxMTxABEhYKEkZSQU1FX0tJTkRfV0VMQ09NRRACEhYKEkZSQU1FX0tJTkRfUkVGVVNFRBADEhYKEkZSQU1FX0tJTkRfR09PREJZRRAEEhcKE0ZSQU1FX0tJTkRfVEVNUExBVEUQCBIYChRGUkFNRV9LSU5EX0NBTExfU0lURRAJEhUKEUZSQU1FX0tJTkRfU1VCTUlUEAoSEgoORlJBTUVfS0lORF9QVVQQCxITCg9GUkFNRV9LSU5EX0hPTEQQDBIWChJGUkFNRV9LSU5EX1JFTEVBU0UQDRISCg5GUkFNRV9LSU5EX0dFVBAOEhUKEUZSQU1FX0tJTkRfQ0FOQ0VMEA8SGQoVRlJBTUVfS0lORF9LSUxMX0FDVE9SEBASFQoRRlJBTUVfS0lORF9DUkVESVQQERIVChFGUkFNRV9LSU5EX1JFU1VMVBASEhQKEEZSQU1FX0tJTkRfUVVFUlkQExIUChBGUkFNRV9LSU5EX1JFUExZEBQSFQoRRlJBTUVfS0lORF9OT1RJQ0UQFRIXChNGUkFNRV9LSU5EX0NPTlNVTUVEEBYSFgoSRlJBTUVfS0lORF9WQUNBTkNZEBcSFwoTRlJBTUVfS0lORF9MT0NBVElPThAYEhYKEkZSQU1FX0tJTkRfU0VHTUVOVBAgEhwKGEZSQU1FX0tJTkRfR1JBTlRfUkVRVUVTVBAhEhQKEEZSQU1FX0tJTkRfR1JBTlQQIhIUChBGUkFNRV9LSU5EX0ZSRUVEECMSFAoQRlJBTUVfS0lORF9VTlBJThAkEhsKF0ZSQU1FX0tJTkRfU0VHTUVOVF9HT05FECUSFgoSRlJBTUVfS0lORF9DT0xMRUNUECYSFgoSRlJBTUVfS0lORF9FWEVDVVRFEDASEwoPRlJBTUVfS0lORF9ET05FEDESFgoSRlJBTUVfS0lORF9CTE9DS0VEEDISGAoURlJBTUVfS0lORF9VTkJMT0NLRUQQMxIVChFGUkFNRV9LSU5EX1JFVk9LRRA0EhYKEkZSQU1FX0tJTkRfUkVWT0tFRBA1EhoKFkZSQU1FX0tJTkRfQ0FOQ0VMX1RBU0sQNhITCg9GUkFNRV9LSU5EX0VYSVQQNxIZChVGUkFNRV9LSU5EX0FDVE9SX0dPTkUQOBIUChBGUkFNRV9LSU5EX1lJRUxEEDkSGQoVRlJBTUVfS0lORF9DSEVDS1BPSU5UEDoqTQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9EUklWRVIQARIPCgtST0xFX1dPUktFUhACEg0KCVJPTEVfTk9ERRADKl8KCERyYWluaW5nEhgKFERSQUlOSU5HX1VOU1BFQ0lGSUVEEAASEgoORFJBSU5JTkdfQkVHVU4QARIRCg1EUkFJTklOR19MQVNUEAISEgoORFJBSU5JTkdfUVVJRVQQAyrgAQoWUGxhY2VtZW50R3JvdXBTdHJhdGVneRIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfVU5TUEVDSUZJRUQQABIhCh1QTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfUEFDSxABEiMKH1BMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TUFJFQUQQAhIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1BBQ0sQAxIqCiZQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1NQUkVBRBAEQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_task, file_mobula_v1_value]);
 
 /**
  * FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -272,6 +272,13 @@ export type Hello = Message<"mobula.v1.Hello"> & {
    * @generated from field: bytes closed_link_ids = 40;
    */
   closedLinkIds: Uint8Array;
+
+  /**
+   * Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
+   *
+   * @generated from field: bool uses_permits = 41;
+   */
+  usesPermits: boolean;
 };
 
 /**
@@ -1356,6 +1363,14 @@ export type Query = Message<"mobula.v1.Query"> & {
     case: "servedModule";
   } | {
     /**
+     * A permit to start tasks. Only workers ask this.
+     *
+     * @generated from field: mobula.v1.StartPermit start_permit = 12;
+     */
+    value: StartPermit;
+    case: "startPermit";
+  } | {
+    /**
      * The hash of code on the driver's node. Only nodes ask this.
      *
      * @generated from field: mobula.v1.OfferCode offer_code = 20;
@@ -1936,6 +1951,22 @@ export const ResourcesQuerySchema: GenMessage<ResourcesQuery> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 33);
 
 /**
+ * StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
+ * also allows later tasks. A node that is killing the worker does not reply.
+ *
+ * @generated from message mobula.v1.StartPermit
+ */
+export type StartPermit = Message<"mobula.v1.StartPermit"> & {
+};
+
+/**
+ * Describes the message mobula.v1.StartPermit.
+ * Use `create(StartPermitSchema)` to create a new message.
+ */
+export const StartPermitSchema: GenMessage<StartPermit> = /*@__PURE__*/
+  messageDesc(file_mobula_v1_session, 34);
+
+/**
  * ExplainTask asks why a task has not finished.
  *
  * @generated from message mobula.v1.ExplainTask
@@ -1954,7 +1985,7 @@ export type ExplainTask = Message<"mobula.v1.ExplainTask"> & {
  * Use `create(ExplainTaskSchema)` to create a new message.
  */
 export const ExplainTaskSchema: GenMessage<ExplainTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 34);
+  messageDesc(file_mobula_v1_session, 35);
 
 /**
  * Reply answers a Query.
@@ -2033,6 +2064,13 @@ export type Reply = Message<"mobula.v1.Reply"> & {
   namedActors: NamedActor[];
 
   /**
+   * Nanoseconds for which a StartPermit is valid, counted from before the query was sent.
+   *
+   * @generated from field: int64 permit_ns = 11;
+   */
+  permitNs: bigint;
+
+  /**
    * The objects that a Reborrow may borrow, as concatenated ids.
    *
    * @generated from field: bytes object_ids = 30;
@@ -2045,7 +2083,7 @@ export type Reply = Message<"mobula.v1.Reply"> & {
  * Use `create(ReplySchema)` to create a new message.
  */
 export const ReplySchema: GenMessage<Reply> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 35);
+  messageDesc(file_mobula_v1_session, 36);
 
 /**
  * ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
@@ -2080,7 +2118,7 @@ export type ActorFound = Message<"mobula.v1.ActorFound"> & {
  * Use `create(ActorFoundSchema)` to create a new message.
  */
 export const ActorFoundSchema: GenMessage<ActorFound> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 36);
+  messageDesc(file_mobula_v1_session, 37);
 
 /**
  * KeyValueEntry is one entry of the key-value table.
@@ -2115,7 +2153,7 @@ export type KeyValueEntry = Message<"mobula.v1.KeyValueEntry"> & {
  * Use `create(KeyValueEntrySchema)` to create a new message.
  */
 export const KeyValueEntrySchema: GenMessage<KeyValueEntry> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 37);
+  messageDesc(file_mobula_v1_session, 38);
 
 /**
  * Segment announces a shared-memory segment; its descriptor comes beside the frame.
@@ -2157,7 +2195,7 @@ export type Segment = Message<"mobula.v1.Segment"> & {
  * Use `create(SegmentSchema)` to create a new message.
  */
 export const SegmentSchema: GenMessage<Segment> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 38);
+  messageDesc(file_mobula_v1_session, 39);
 
 /**
  * GrantRequest asks for room in the object store.
@@ -2214,7 +2252,7 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
  * Use `create(GrantRequestSchema)` to create a new message.
  */
 export const GrantRequestSchema: GenMessage<GrantRequest> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 39);
+  messageDesc(file_mobula_v1_session, 40);
 
 /**
  * Grant answers a GrantRequest.
@@ -2263,7 +2301,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
  * Use `create(GrantSchema)` to create a new message.
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 40);
+  messageDesc(file_mobula_v1_session, 41);
 
 /**
  * Freed tells a writer that objects in its segments are gone and their space may be used again.
@@ -2291,7 +2329,7 @@ export type Freed = Message<"mobula.v1.Freed"> & {
  * Use `create(FreedSchema)` to create a new message.
  */
 export const FreedSchema: GenMessage<Freed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 41);
+  messageDesc(file_mobula_v1_session, 42);
 
 /**
  * Unpin tells the node that the client no longer reads stored values that were pinned for it, one pin each.
@@ -2312,7 +2350,7 @@ export type Unpin = Message<"mobula.v1.Unpin"> & {
  * Use `create(UnpinSchema)` to create a new message.
  */
 export const UnpinSchema: GenMessage<Unpin> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 42);
+  messageDesc(file_mobula_v1_session, 43);
 
 /**
  * SegmentGone says that a segment will not be used again: by its writer (it gave it back) or by the node (readers may unmap it).
@@ -2333,7 +2371,7 @@ export type SegmentGone = Message<"mobula.v1.SegmentGone"> & {
  * Use `create(SegmentGoneSchema)` to create a new message.
  */
 export const SegmentGoneSchema: GenMessage<SegmentGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 43);
+  messageDesc(file_mobula_v1_session, 44);
 
 /**
  * Collect tells a client that memory is short. The client runs its garbage collector, sends its releases, and unpins the stored values that it is
@@ -2355,7 +2393,7 @@ export type Collect = Message<"mobula.v1.Collect"> & {
  * Use `create(CollectSchema)` to create a new message.
  */
 export const CollectSchema: GenMessage<Collect> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 44);
+  messageDesc(file_mobula_v1_session, 45);
 
 /**
  * Execute gives a worker one task.
@@ -2488,6 +2526,14 @@ export type Execute = Message<"mobula.v1.Execute"> & {
    * @generated from field: mobula.v1.ResolvedArg checkpoint = 18;
    */
   checkpoint?: ResolvedArg | undefined;
+
+  /**
+   * Whether the task must not run twice and waits behind another task. Before the worker starts the task, it writes all pending frames to the socket.
+   * It then needs a permit that has not expired (StartPermit).
+   *
+   * @generated from field: bool needs_permit = 19;
+   */
+  needsPermit: boolean;
 };
 
 /**
@@ -2495,7 +2541,7 @@ export type Execute = Message<"mobula.v1.Execute"> & {
  * Use `create(ExecuteSchema)` to create a new message.
  */
 export const ExecuteSchema: GenMessage<Execute> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 45);
+  messageDesc(file_mobula_v1_session, 46);
 
 /**
  * Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
@@ -2530,7 +2576,7 @@ export type Checkpoint = Message<"mobula.v1.Checkpoint"> & {
  * Use `create(CheckpointSchema)` to create a new message.
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 46);
+  messageDesc(file_mobula_v1_session, 47);
 
 /**
  * Done gives the node the outcome of one Execute.
@@ -2593,7 +2639,7 @@ export type Done = Message<"mobula.v1.Done"> & {
  * Use `create(DoneSchema)` to create a new message.
  */
 export const DoneSchema: GenMessage<Done> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 47);
+  messageDesc(file_mobula_v1_session, 48);
 
 /**
  * Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
@@ -2630,7 +2676,7 @@ export type Yield = Message<"mobula.v1.Yield"> & {
  * Use `create(YieldSchema)` to create a new message.
  */
 export const YieldSchema: GenMessage<Yield> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 48);
+  messageDesc(file_mobula_v1_session, 49);
 
 /**
  * Consumed says how many items of a stream have been read. With generator_backpressure, the producer pauses when it is that many items ahead. A
@@ -2667,7 +2713,7 @@ export type Consumed = Message<"mobula.v1.Consumed"> & {
  * Use `create(ConsumedSchema)` to create a new message.
  */
 export const ConsumedSchema: GenMessage<Consumed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 49);
+  messageDesc(file_mobula_v1_session, 50);
 
 /**
  * Blocked says that a running task waits in a get, and returns the tasks that are queued behind it in its lane.
@@ -2718,7 +2764,7 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
  * Use `create(BlockedSchema)` to create a new message.
  */
 export const BlockedSchema: GenMessage<Blocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 50);
+  messageDesc(file_mobula_v1_session, 51);
 
 /**
  * Awaited is what one get waits for.
@@ -2746,7 +2792,7 @@ export type Awaited = Message<"mobula.v1.Awaited"> & {
  * Use `create(AwaitedSchema)` to create a new message.
  */
 export const AwaitedSchema: GenMessage<Awaited> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 51);
+  messageDesc(file_mobula_v1_session, 52);
 
 /**
  * Unblocked says that the task has resumed.
@@ -2767,7 +2813,7 @@ export type Unblocked = Message<"mobula.v1.Unblocked"> & {
  * Use `create(UnblockedSchema)` to create a new message.
  */
 export const UnblockedSchema: GenMessage<Unblocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 52);
+  messageDesc(file_mobula_v1_session, 53);
 
 /**
  * Revoke asks a worker to return the tasks of a lane that have not started.
@@ -2788,7 +2834,7 @@ export type Revoke = Message<"mobula.v1.Revoke"> & {
  * Use `create(RevokeSchema)` to create a new message.
  */
 export const RevokeSchema: GenMessage<Revoke> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 53);
+  messageDesc(file_mobula_v1_session, 54);
 
 /**
  * Revoked answers Revoke.
@@ -2816,7 +2862,7 @@ export type Revoked = Message<"mobula.v1.Revoked"> & {
  * Use `create(RevokedSchema)` to create a new message.
  */
 export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 54);
+  messageDesc(file_mobula_v1_session, 55);
 
 /**
  * CancelTask cancels a running task.
@@ -2844,7 +2890,7 @@ export type CancelTask = Message<"mobula.v1.CancelTask"> & {
  * Use `create(CancelTaskSchema)` to create a new message.
  */
 export const CancelTaskSchema: GenMessage<CancelTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 55);
+  messageDesc(file_mobula_v1_session, 56);
 
 /**
  * ActorGone tells a worker that an actor's state may be dropped. The actor's node also sends it to the owner node, when the actor restarts after its
@@ -2880,7 +2926,7 @@ export type ActorGone = Message<"mobula.v1.ActorGone"> & {
  * Use `create(ActorGoneSchema)` to create a new message.
  */
 export const ActorGoneSchema: GenMessage<ActorGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 56);
+  messageDesc(file_mobula_v1_session, 57);
 
 /**
  * Exit asks a worker to exit. The worker finishes no further work, and closes its session.
@@ -2901,7 +2947,7 @@ export type Exit = Message<"mobula.v1.Exit"> & {
  * Use `create(ExitSchema)` to create a new message.
  */
 export const ExitSchema: GenMessage<Exit> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 57);
+  messageDesc(file_mobula_v1_session, 58);
 
 /**
  * FrameKind is the second field of a frame's header and says which message its payload is.
