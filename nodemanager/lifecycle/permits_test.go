@@ -72,3 +72,48 @@ func (w *world) moveWithPermits(t *rapid.T, atFault map[*submission]bool) {
 		w.die(p, "")
 	}
 }
+
+// The worker reads nothing, so it neither answers a Revoke nor sees the cancellation.
+func TestAKillForATaskThatIsJustFinishingDoesNotHitTheNextTask(t *testing.T) {
+	t.Parallel()
+	for name, advancesFirst := range map[string]bool{"its outcome is in flight": true, "the kill is in flight": false} {
+		w := newWorld(t, scheduler.Isolated)
+		w.permits = true
+		for range 4 {
+			w.submit(&w.once, 0)
+			w.rest()
+		}
+		for range 16 {
+			w.submit(&w.once, 0)
+		}
+		p := w.processes[0]
+		all(p.read)
+		w.finish(p, w.begin(p), nil)
+		w.begin(p) // asks for a permit
+		all(func() bool { return w.receiveFrames(p) })
+		all(p.read)
+		target := w.begin(p)
+		advance := func() {
+			w.finish(p, target, nil)
+			w.begin(p)
+		}
+		if advancesFirst {
+			advance()
+		}
+		w.stop(target.task, true)
+		all(func() bool { return !p.Exiting() && w.now < 2*permitNs && w.fireTimer() })
+		if p.Exiting() == advancesFirst {
+			t.Errorf("%s: the worker is killed: %v", name, p.Exiting())
+		}
+		if !advancesFirst {
+			advance()
+		}
+		all(func() bool { return p.Exiting() && !p.dead && w.fireTimer() })
+		w.rest()
+		for _, x := range w.tasks {
+			if x.began != 1 || x.outcome != nil {
+				t.Errorf("%s: task %d began %d times and ends with %v", name, x.number, x.began, x.outcome)
+			}
+		}
+	}
+}

@@ -24,7 +24,7 @@ func Note(path string, number int, behaviour string) (int, error) {
 	_, err = fmt.Fprintln(f, number)
 	switch behaviour {
 	case NoteCrashes:
-		os.Exit(1)
+		os.Exit(1) //nolint:forbidigo // The crash is its purpose.
 	case NoteIsStuck:
 		time.Sleep(10 * time.Minute)
 	}
