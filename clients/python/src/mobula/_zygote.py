@@ -35,7 +35,7 @@ _QUIET_MS = 250
 """How long nobody must have asked for anything before the zygote imports more: the first result comes first."""
 _LATER = (
     "mobula._worker.lanes",
-    "faulthandler",
+    "hashlib",
     "asyncio",
     "uvloop",
     "concurrent.futures.thread",
@@ -247,12 +247,16 @@ def mark(value: str) -> None:
 
 def prepare() -> None:
     """Imports what every worker needs."""
+    import resource  # noqa: F401
+
     import mobula._cloudpickle
     import mobula._gen.session_pb2
     import mobula._session.session
     import mobula._values.errors
     import mobula._worker_process  # noqa: F401
 
+    if os.environ.get("MOBULA_RAY"):
+        __import__("mobula.ray._hook")
     os.environ.pop("MOBULA_CHURN", None)  # mobula._worker.preload tells of both variables
     for name in filter(None, os.environ.pop("MOBULA_WARM", "").split(",")):
         __import__(name)

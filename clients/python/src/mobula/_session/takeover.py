@@ -7,8 +7,6 @@ MOBULA_ROLE_FD and MOBULA_ROLE_PROOF name them, and are removed before any code 
 from __future__ import annotations
 
 import contextlib
-import hashlib
-import hmac
 import json
 import os
 import signal
@@ -18,7 +16,12 @@ import sys
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 if TYPE_CHECKING:
-    pass
+    from hashlib import sha256
+else:
+    try:  # hashlib loads OpenSSL, which takes as long as starting a worker.
+        sha256 = __import__("_sha2" if sys.version_info >= (3, 12) else "_sha256").sha256
+    except ImportError:  # a Python that was built without its own hash functions
+        from hashlib import sha256
 
 VERSION = 1
 _EXIT_STATUS = 3
@@ -118,7 +121,7 @@ def _receive(connection: socket.socket, kind: str, proof: str) -> Role:
         raise ValueError(f"the role message claims {size} bytes")
     message = json.loads(read(connection, size))
     secret = bytes.fromhex(message["secret"])
-    if len(secret) != 32 or not hmac.compare_digest(hashlib.sha256(secret).hexdigest(), proof):
+    if len(secret) != 32 or sha256(secret).hexdigest() != proof:  # The time of this comparison reveals only the hash, which is no secret.
         raise TakeoverError("the secret on the descriptor is not the one that the environment promises")
     role = Role(
         kind=message["kind"],

@@ -22,8 +22,9 @@ EXECUTE, DONE, BLOCKED, UNBLOCKED, REVOKE, REVOKED, CANCEL_TASK, EXIT, ACTOR_GON
 NO_ARGUMENTS = b"\x08\x01\x12\x01\x90"
 """The encoded Value of a call without arguments: an empty list in the portable form."""
 
-_VARINTS = tuple(bytes((n,)) for n in range(128)) + tuple(bytes((n & 127 | 128, n >> 7)) for n in range(128, 16384))
+_LAST = tuple(bytes((n,)) for n in range(128))
 _CONTINUED = tuple(bytes((n | 128,)) for n in range(128))
+_VARINTS = (*_LAST, *[low + high for high in _LAST[1:] for low in _CONTINUED])
 
 
 class ProtocolError(Exception):
