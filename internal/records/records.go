@@ -11,6 +11,8 @@ import (
 type Queue struct {
 	net.Conn // where records go, in the end
 
+	read func([]byte) (int, error) // see ReadWith
+
 	mu      sync.Mutex // guards the fields below
 	holding bool
 	out     []byte
@@ -43,6 +45,17 @@ func (q *Queue) Take(next []byte) []byte {
 	out := q.out
 	q.out = next[:0]
 	return out
+}
+
+// ReadWith makes the queue call read instead of Conn.Read. It must not be called during a Read.
+func (q *Queue) ReadWith(read func([]byte) (int, error)) { q.read = read }
+
+// Read implements net.Conn.
+func (q *Queue) Read(b []byte) (int, error) {
+	if q.read != nil {
+		return q.read(b)
+	}
+	return q.Conn.Read(b)
 }
 
 // Write implements net.Conn.

@@ -7,14 +7,18 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"io"
 	"math/big"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/wire"
 )
 
 // TestRecordsLeaveWhenTheyAreTaken writes more than a record holds, and sends it in pieces of another length.
@@ -64,6 +68,49 @@ func TestRecordsLeaveWhenTheyAreTaken(t *testing.T) {
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestFramesCrossTLSWithRawSyscalls covers ReadWith through its caller.
+func TestFramesCrossTLSWithRawSyscalls(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	near, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	far, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
+	client, server := tls.Client(records.Beneath(near), &tls.Config{InsecureSkipVerify: true}), tls.Server(records.Beneath(far), selfSigned(t))
+	done := make(chan error, 1)
+	go func() { done <- client.HandshakeContext(t.Context()) }()
+	if err := errors.Join(server.HandshakeContext(t.Context()), <-done); err != nil {
+		t.Fatal(err)
+	}
+	from, to := wire.NewConn(client, 0), wire.NewConn(server, 0)
+	t.Cleanup(func() { _, _ = from.Close(), to.Close() })
+	from.UseRawSyscalls()
+	to.UseRawSyscalls()
+	for _, reason := range []string{"short", strings.Repeat("fills many records", 50_000), "last"} {
+		if err := from.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: reason}); err != nil {
+			t.Fatal(err)
+		}
+		from.TryFlush()
+		var got mobulav1.Goodbye
+		if _, payload, err := to.ReadFrame(); err != nil || got.UnmarshalVT(payload) != nil || got.GetReason() != reason {
+			t.Fatalf("got %d bytes, want %d: %v", len(got.GetReason()), len(reason), err)
+		}
+	}
+	from.Fail(wire.ErrClosed)
+	if _, _, err := to.ReadFrame(); !errors.Is(err, io.EOF) {
+		t.Fatalf("got %v after the peer has closed, want EOF", err)
 	}
 }
 

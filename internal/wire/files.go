@@ -24,6 +24,11 @@ func (r *fileReader) read(c *Conn, b []byte) (int, []*os.File, error) {
 		n, err := c.nc.Read(b)
 		return n, nil, err
 	}
+	return r.readSocket(c, b)
+}
+
+// readSocket reads once from the socket itself, beneath TLS if there is any.
+func (r *fileReader) readSocket(c *Conn, b []byte) (int, []*os.File, error) {
 	var n, oobn int
 	var rerr error
 	err := c.raw.Read(func(fd uintptr) bool {

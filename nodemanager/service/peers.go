@@ -157,6 +157,9 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 		return nil, err
 	}
 	conn := wire.NewConn(nc, 0)
+	if pl.cfg.OwnProcess {
+		conn.UseRawSyscalls()
+	}
 	stop := context.AfterFunc(ctx, func() { conn.Fail(context.Cause(ctx)) })
 	w, err := greet(conn, hello)
 	if err == nil && !stop() {
