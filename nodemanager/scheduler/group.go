@@ -14,6 +14,7 @@ type group struct {
 	all      []*Worker // all workers that are not gone
 	starting int
 	failures int   // number of consecutive failed starts
+	round    int   // number of failed starts that were ever counted
 	retryAt  int64 // no worker is started before this time
 
 	lanes  int          // number of lanes open on its workers
@@ -63,6 +64,7 @@ func (s *Scheduler) takePrestarted(g *group) bool {
 		default:
 			continue
 		}
+		w.round = g.round
 		return true
 	}
 	return false
@@ -113,7 +115,7 @@ func (s *Scheduler) start(g *group, now int64) bool {
 	if s.atWorkerLimit() || s.starting >= s.cfg.MaxStarting {
 		return false
 	}
-	w := &Worker{group: g}
+	w := &Worker{group: g, round: g.round}
 	w.lanes.place = ofWorker
 	g.all = append(g.all, w)
 	g.starting++
@@ -169,11 +171,13 @@ func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 }
 
 // startFailed counts a failed start. The group backs off and, after too many failures, returns its queued tasks to the caller.
-// Concurrent starts count as one failure.
-func (s *Scheduler) startFailed(g *group, now int64) {
-	if now < g.retryAt {
+// Concurrent starts count as one failure, however far apart they fail.
+func (s *Scheduler) startFailed(w *Worker, now int64) {
+	g := w.group
+	if w.round != g.round {
 		return
 	}
+	g.round++
 	pause := s.cfg.StartBackoffNs
 	for range g.failures {
 		pause = min(2*pause, s.cfg.StartBackoffMaxNs)

@@ -38,6 +38,7 @@ type Worker struct {
 
 	group        *group
 	state        workerState
+	round        int  // group.round when it was started
 	served       bool // has received at least one task
 	usesPermits  bool // see Spec.NeedsPermits
 	lanes        laneSet
@@ -176,7 +177,7 @@ func (s *Scheduler) WorkerGone(w *Worker, now int64) LostWork {
 		s.warnAt = s.cfg.MaxWorkers + 1
 	}
 	if failed && !g.job.gone {
-		s.startFailed(g, now)
+		s.startFailed(w, now)
 	}
 	s.removeJobIfDone(g.job)
 	s.dispatch(now)
