@@ -1,6 +1,11 @@
 package service
 
-import "github.com/mobula-dev/mobula/nodemanager/ownership"
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
 
 const (
 	// backlogMax is how many bytes may wait for a session before the node postpones the inline values that it can send later. It is an
@@ -10,10 +15,11 @@ const (
 	postponedMax = 1 << 24
 )
 
-// answerPacer sends the answers to Get no faster than their session reads them. One Get may ask for more inline values than a connection
-// can buffer.
+// answerPacer sends the answers to Get, and the results of forwarded tasks, no faster than their session reads them. One Get may ask for
+// more inline values than a connection can buffer, and an actor may return them faster than a network carries them.
 //
 // Invariants:
+//   - The results of an actor's calls, and those of a stream, keep their order.
 //   - The object of a postponed answer is retained until the answer is sent or the session closes.
 //   - While a session has postponed answers, an event is due that calls resume: a write, a commit, or a Credit frame.
 type answerPacer struct {
@@ -23,34 +29,69 @@ type answerPacer struct {
 	send func(s *session, e ownership.Effect) // sends an answer now
 }
 
-// postponedAnswers are the objects whose values a session has asked for and has not been sent, oldest first.
+// postponedAnswers are the answers that a session has not been sent, oldest first.
 type postponedAnswers struct {
-	objects    []*ownership.Object
+	queue      []postponedAnswer
 	awaitWrite bool // a goroutine waits until the connection has written its frames
 }
 
-// postpone queues the answer about an object if the session is behind, and reports whether it did.
-func (ap *answerPacer) postpone(s *session, o *ownership.Object) bool {
-	waiting := len(s.postponed.objects)
-	if !o.Live() || waiting == postponedMax || waiting == 0 && !ap.mustWait(s) {
+// postponedAnswer is the outcome of an object, or a frame that must follow the outcomes before it.
+type postponedAnswer struct {
+	object   *ownership.Object // nil for a frame
+	sequence uint64            // the forwarded task of which the object is a result; 0 for an answer to Get
+	kind     mobulav1.FrameKind
+	frame    wire.Message
+}
+
+// postpone queues the delivery of an outcome if the session is behind, and reports whether it did.
+func (ap *answerPacer) postpone(s *session, e ownership.Effect) bool {
+	o, waiting := e.Object, len(s.postponed.queue)
+	v := o.Value()
+	if v == nil || e.ReadyOnly || e.Sequence == 0 && v.Stored || e.Sequence != 0 && s.link == nil {
+		return false
+	}
+	if !o.Live() || waiting >= postponedMax || waiting == 0 && !ap.mustWait(s) || e.Sequence != 0 && skipsQueue(o) {
 		return false
 	}
 	ap.dir.Retain(o)
-	s.postponed.objects = append(s.postponed.objects, o)
+	s.postponed.queue = append(s.postponed.queue, postponedAnswer{object: o, sequence: e.Sequence})
 	return true
+}
+
+// skipsQueue reports whether the result of a forwarded task is sent at once. That holds for the error of a declined task, which must be
+// freed before a ref finds it. It also holds for the outcome of a constructor, which is small and may decline its actor.
+func skipsQueue(o *ownership.Object) bool {
+	t, ok := o.Producer.(*task)
+	if !ok || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		return false
+	}
+	return t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || o.Value().Failed && declines(errorvalue.Decode(o.Value().Encoded))
+}
+
+// sendInOrder sends a frame after the session's postponed answers. The caller must not reuse the message.
+func (ap *answerPacer) sendInOrder(s *session, kind mobulav1.FrameKind, m wire.Message) {
+	if s == nil || len(s.postponed.queue) == 0 {
+		ap.loop.send(s, kind, m)
+		return
+	}
+	s.postponed.queue = append(s.postponed.queue, postponedAnswer{kind: kind, frame: m})
 }
 
 // resume sends postponed answers until none is left or the session is behind again.
 func (ap *answerPacer) resume(s *session) {
 	p := &s.postponed
-	for len(p.objects) > 0 && !ap.mustWait(s) {
-		o := p.objects[0]
-		p.objects[0], p.objects = nil, p.objects[1:]
-		ap.send(s, ownership.Effect{Kind: ownership.Deliver, Object: o, Session: s.id})
-		ap.dir.Drop(o)
+	for len(p.queue) > 0 && !ap.mustWait(s) {
+		next := p.queue[0]
+		p.queue[0], p.queue = postponedAnswer{}, p.queue[1:]
+		if next.object == nil {
+			ap.loop.send(s, next.kind, next.frame)
+			continue
+		}
+		ap.send(s, ownership.Effect{Kind: ownership.Deliver, Object: next.object, Session: s.id, Sequence: next.sequence})
+		ap.dir.Drop(next.object)
 	}
-	if len(p.objects) == 0 {
-		p.objects = nil
+	if len(p.queue) == 0 {
+		p.queue = nil
 	}
 }
 
@@ -79,8 +120,10 @@ func (ap *answerPacer) mustWait(s *session) bool {
 
 // sessionGone drops the postponed answers of a closed session.
 func (ap *answerPacer) sessionGone(s *session) {
-	for _, o := range s.postponed.objects {
-		ap.dir.Drop(o)
+	for _, a := range s.postponed.queue {
+		if a.object != nil {
+			ap.dir.Drop(a.object)
+		}
 	}
-	s.postponed.objects = nil
+	s.postponed.queue = nil
 }

@@ -51,7 +51,7 @@ func (w *world) awaitPostponed() {
 		unmet := "no answer is postponed"
 		w.locked(func(n *Node) {
 			for _, s := range n.loop.allSessions() {
-				if len(s.postponed.objects) > 0 {
+				if len(s.postponed.queue) > 0 {
 					unmet = ""
 				}
 				if got := s.conn.Backlog(); got > testBacklog+2*inlineBytes {
@@ -206,4 +206,81 @@ func TestATaskSaysThatItsWorkerDidNotRead(t *testing.T) {
 	if got := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED).GetMessage(); !strings.Contains(got, "waiting for the worker to read") {
 		t.Errorf("the error is %q", got)
 	}
+}
+
+// withSlowLink calls produce while the link from a node to its only peer sends nothing, and waits until results are postponed.
+func (w *world) withSlowLink(produce func()) {
+	w.t.Helper()
+	var s *session
+	w.locked(func(n *Node) {
+		l, _ := onlyLink(n)
+		s, l.session.held = l.session, new(heldFrames)
+	})
+	produce()
+	w.locked(func(n *Node) {
+		if s.held.bytes > testBacklog+2*inlineBytes {
+			w.t.Errorf("%d bytes wait for the peer", s.held.bytes)
+		}
+		if blockers, _ := n.drainer.blockers(0, 0); !strings.Contains(strings.Join(blockers, ", "), "have not read") {
+			w.t.Errorf("a drain waits only for %q", blockers)
+		}
+	})
+	w.n.barrier.sendCommitted(s)
+}
+
+func TestTheResultsOfAnActorWaitForTheirLinkAndPrecedeItsDeath(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere, func(_, there *Config) { shortBacklog(there) })
+	d := here.driver(localDriver)
+	actor := d.submit(d.template(anActor, options(farActor)))
+	wk := there.worker()
+	wk.done(wk.executes(actor), "made")
+	d.result(actor, 0)
+	method := d.template(aMethod)
+	calls, running := make([]call, inlineCount), make([]*mobulav1.Execute, inlineCount)
+	for i := range calls {
+		calls[i] = d.submit(method, on(actor))
+		running[i] = wk.executes(calls[i])
+	}
+	last := len(calls) - 1
+	there.withSlowLink(func() {
+		for _, e := range running[:last] {
+			wk.done(e, inlineText)
+		}
+		wk.silence()
+		wk.crash()
+	})
+	for _, c := range calls[:last] {
+		if got := d.result(c, 0); got != inlineText {
+			t.Fatalf("call %d has the result %.40q", c.GetSequence(), got)
+		}
+	}
+	d.failure(calls[last], mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED)
+	d.goodbye()
+	here.quiescent()
+	there.quiescent()
+}
+
+func TestTheItemsOfAStreamWaitForTheirLinkAndPrecedeItsEnd(t *testing.T) {
+	t.Parallel()
+	const items = 6
+	here, there := openTwo(t, onlyThere, func(_, there *Config) { shortBacklog(there) })
+	d := here.driver(localDriver)
+	c := d.submit(d.template(aFunction, only("far"), options(func(o *mobulav1.Options) { o.Streaming = true })))
+	wk := there.worker()
+	e := wk.executes(c)
+	there.withSlowLink(func() {
+		for i := range uint32(items) {
+			wk.send(&mobulav1.Yield{Handle: e.GetHandle(), Index: i + 1, Value: value(inlineText)})
+		}
+		wk.done(e, "end")
+		wk.silence()
+	})
+	for i := range uint32(items) {
+		d.result(c, i+1)
+	}
+	d.result(c, 0)
+	d.goodbye()
+	here.quiescent()
+	there.quiescent()
 }

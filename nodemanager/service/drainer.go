@@ -207,6 +207,9 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 	if tasks > calls {
 		blockers = append(blockers, plural(tasks-calls, "task", "tasks"))
 	}
+	if unsent := countUnsent(dn.loop); unsent > 0 {
+		blockers = append(blockers, plural(unsent, "result that another node has not read", "results that other nodes have not read"))
+	}
 	if drivers > 0 {
 		blockers = append(blockers, plural(drivers, "connected driver", "connected drivers"))
 	}
@@ -228,6 +231,16 @@ func countDrivers(loop *eventLoop) (drivers int) {
 		}
 	}
 	return drivers
+}
+
+// countUnsent returns how many answers to peers are postponed.
+func countUnsent(loop *eventLoop) (answers int) {
+	for _, s := range loop.allSessions() {
+		if s.link != nil {
+			answers += len(s.postponed.queue)
+		}
+	}
+	return answers
 }
 
 // plural formats a count with the matching form of a noun.

@@ -73,7 +73,7 @@ type finishedTask struct {
 // add records a task whose results are resolved. last is the executor of its last attempt, or nil. ran is that attempt's duration in
 // nanoseconds, or 0 if it did not run to completion.
 func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
-	if !t.tmpl.hasHistory() || t.Extra != nil && t.extend().recalled {
+	if !t.tmpl.hasHistory() || t.Extra != nil && t.extend().returned {
 		return
 	}
 	if len(th.ring) < historyMax {

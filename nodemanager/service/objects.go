@@ -55,15 +55,14 @@ type lostObjectFinder interface {
 // inlineMax is the largest encoded value that stays out of the object store: 100 KiB, and room for its envelope.
 const inlineMax = 100<<10 + 4096
 
-// deliver calls deliverNow, unless an inline value that the session has asked for must wait until the session has read more.
+// deliver calls deliverNow, unless the outcome must wait until the session has read more.
 func (ot *objectTable) deliver(s *session, e ownership.Effect) {
 	if s == nil {
 		return
 	}
-	if v := e.Object.Value(); e.Sequence == 0 && !e.ReadyOnly && v != nil && !v.Stored && ot.answers.postpone(s, e.Object) {
-		return
+	if !ot.answers.postpone(s, e) {
+		ot.deliverNow(s, e)
 	}
-	ot.deliverNow(s, e)
 }
 
 // deliverNow sends an object's value to a session, or only tells the session that the object is ready. A value for which the client has asked is

@@ -31,6 +31,7 @@ import (
 type remoteObjects struct {
 	*shared
 	loop      *eventLoop
+	answers   *answerPacer
 	storage   *storeDriver
 	objects   *objectTable
 	actors    *actorTable
@@ -196,13 +197,18 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 	return true
 }
 
-// returnResult reverses adoptResult for a forwarded task that has failed on this node, and reports whether it did. The owner may run the
-// task elsewhere, so local waiters must get the outcome from the owner.
+// returnResult turns a result of a forwarded task that has failed on this node into a borrowed object, and reports whether it did. The owner
+// may run the task elsewhere, so local waiters must get the outcome from the owner. It does so for an object that adoptResult has adopted,
+// and for a result of a declined task that something on this node holds.
 func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []byte) bool {
 	l := t.from.link
-	if l == nil || l.session == nil || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || t.Extra == nil || t.extend().adopted[o.ID.Index()] != o || o.Value() != nil {
+	if l == nil || l.session == nil || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || o.Value() != nil {
 		return false
 	}
+	if t.extras().adopted[o.ID.Index()] != o && (heldOnlyBy(t.from, o) || !declines(errorvalue.Decode(failure))) {
+		return false
+	}
+	t.extend().returned = true
 	m := &ro.scratchSubmit
 	resetSubmit(m)
 	if err := m.UnmarshalVTUnsafe(t.raw); err != nil {
@@ -212,7 +218,7 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 	o.Producer = &borrowedObject{job: t.tmpl.job}
 	ro.track(l, o)
 	ro.hold(o.ID)
-	ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure})
+	ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure})
 	ro.requestFromOwner(o)
 	ro.dir.Drop(o) // this node is no longer the producer
 	return true

@@ -18,6 +18,7 @@ import (
 type remoteActors struct {
 	*shared
 	loop    *eventLoop
+	answers *answerPacer
 	objects *objectTable
 	actors  *actorTable
 	remote  *remoteObjects
@@ -89,7 +90,7 @@ func (ra *remoteActors) forwardKill(s *session, m *mobulav1.KillActor, aid id.Ac
 func (ra *remoteActors) reportRestart(a *actor, cause *mobulav1.ErrorValue) {
 	ra.actors.recordDeath(a, cause, false)
 	if l := a.creation.from.link; l != nil {
-		ra.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: a.id[:], Incarnation: a.Incarnation() + 1})
+		ra.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: a.id[:], Incarnation: a.Incarnation() + 1})
 	}
 }
 
@@ -102,7 +103,7 @@ func (ra *remoteActors) queueDeathNotice(a *actor, death *mobulav1.ErrorValue) {
 func (ra *remoteActors) sendDeathNotices() {
 	for _, d := range ra.notices {
 		if s := d.actor.creation.from.link.session; s != nil && !ra.loop.closing() {
-			ra.loop.send(s, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: d.actor.id[:], Incarnation: d.actor.Incarnation(), Death: d.death})
+			ra.answers.sendInOrder(s, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: d.actor.id[:], Incarnation: d.actor.Incarnation(), Death: d.death})
 		}
 	}
 	clear(ra.notices)

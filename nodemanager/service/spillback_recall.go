@@ -4,6 +4,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
@@ -39,12 +40,17 @@ func (sb *spillback) reportOverdue(c *scheduler.Class) {
 	}
 }
 
-// onOverdue recalls the tasks of a template that wait on a peer, if another node could start one now. Tasks stay where a scheduling
-// strategy has put them. They also stay while this node has a backlog of its own for the idle nodes.
+// recallable reports whether the tasks of a template may be recalled. Actors stay, and so do tasks that a scheduling strategy has placed.
+func (t *template) recallable() bool {
+	r := &t.routing
+	return t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !r.undecided && !r.spread && len(r.targets) == 0
+}
+
+// onOverdue recalls the tasks of a template that wait on a peer, if another node could start one now. They stay while this node has a
+// backlog of its own for the idle nodes.
 func (sb *spillback) onOverdue(busy *link, t *template) {
 	r, now := &t.routing, sb.loop.now()
-	if t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || t.refused != nil || t.job.Ended() || r.undecided || r.spread || len(r.targets) > 0 ||
-		now < r.nextIdleSearch || sb.sched.Backlog(t.class, now) > 0 {
+	if !t.recallable() || t.refused != nil || t.job.Ended() || now < r.nextIdleSearch || sb.sched.Backlog(t.class, now) > 0 {
 		return
 	}
 	if _, openable := sb.sched.Concurrency(t.class, now); openable > t.class.Queued() || sb.hasIdlePeer(t, busy) {
@@ -82,7 +88,7 @@ func (sb *spillback) onRecall(s *session, t *template) {
 	}
 	for _, queued := range t.class.Surplus(recallMax) {
 		if w := taskOf(queued); queued.State() == scheduler.Queued && w.from == s && w.returnable() && w.heldOnlyByOwner() && !w.hasLargeLocalArgs() {
-			w.extend().recalled = true
+			w.extend().returned = true
 			sb.decline(w, "its owner has recalled it")
 		}
 	}
@@ -90,18 +96,24 @@ func (sb *spillback) onRecall(s *session, t *template) {
 	sb.loop.flushEvent()
 }
 
-// heldOnlyByOwner reports whether nothing on this node waits for the results of a forwarded task. Such a waiter would get the error with
-// which the task is declined.
+// heldOnlyByOwner reports whether nothing on this node waits for the results of a forwarded task. Such a waiter would have to get them
+// through the owner.
 func (t *task) heldOnlyByOwner() bool {
 	if len(t.extras().adopted) > 0 {
 		return false
 	}
 	for o := range t.results {
-		if sessions, internal := o.Holders(); len(sessions) != 1 || o.HeldBy(t.from.id) != 1 || internal != 1 { // The task itself has one hold.
+		if !heldOnlyBy(t.from, o) {
 			return false
 		}
 	}
 	return true
+}
+
+// heldOnlyBy reports whether a pending result is held only by the session that has submitted its task, and by the task itself.
+func heldOnlyBy(submitter *session, o *ownership.Object) bool {
+	sessions, internal := o.Holders()
+	return len(sessions) == 1 && o.HeldBy(submitter.id) == 1 && internal == 1
 }
 
 // hasLargeLocalArgs reports whether this node has the primary copies of enough of a task's arguments for locality-aware scheduling to

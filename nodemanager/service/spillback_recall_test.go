@@ -257,3 +257,33 @@ func TestATaskWithoutRetriesFailsIfItsPeerIsLostDuringItsRecall(t *testing.T) {
 	p.here.quiescent()
 	p.there.quiescent()
 }
+
+func TestAWaiterOnThePeerGetsTheResultOfADeclinedTask(t *testing.T) {
+	t.Parallel()
+	p := openOverloaded(t, false)
+	reader := p.d.submit(p.d.template(aFunction, options(func(o *mobulav1.Options) {
+		affinity := &mobulav1.SchedulingStrategy_NodeAffinity_{NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: p.there.n.id[:]}}
+		o.NumCpus, o.SchedulingStrategy = new(int64), &mobulav1.SchedulingStrategy{Kind: affinity}
+	})), inside(p.queued.object(0)))
+	reading := p.far.executes(reader)
+	p.far.get(p.queued.object(0))
+	p.far.silence()
+	p.becomeIdle()
+	p.there.locked(func(n *Node) {
+		l, _ := onlyLink(n)
+		for offered := range l.offered {
+			n.spillback.declineQueued(offered.class)
+		}
+		if n.history.find(p.queued.id) != nil {
+			t.Error("the peer lists the declined task as finished")
+		}
+	})
+	p.near.done(p.near.executes(p.queued), "here")
+	if got := p.far.answer(p.queued.object(0)); got != "here" {
+		t.Errorf("the reader has %q", got)
+	}
+	p.d.result(p.queued, 0)
+	p.far.done(p.runningThere, "long")
+	p.d.result(p.long, 0)
+	p.finish(reading, reader)
+}

@@ -34,7 +34,7 @@ type extras struct {
 	waitTicks        int                 // how many ticks of the deadlock detector the task has been blocked
 	awaited          []*mobulav1.Awaited // the objects for which the task is blocked, once its client has reported them
 	deadlockReported bool                // the driver has been warned of the deadlock that the task is in
-	recalled         bool                // the task was returned to its owner, and is left out of this node's history
+	returned         bool                // the task was returned to its owner, and is left out of this node's history
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 
 	recovery *reconstruction.Task         // shared by a task and its reconstructions; nil until a result is remote or lost
