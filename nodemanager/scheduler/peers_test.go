@@ -54,3 +54,22 @@ func TestOneNodeGetsItsShareOfABacklog(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyVeryShortTasksAreBatched(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name        string
+		room        Room
+		taken, want int
+	}{
+		{"1 µs on an idle node", Room{Free: 80_008, Idle: 8}, 0, 800},
+		{"1 µs on a node with half a batch", Room{Free: 79_608}, 400, 400},
+		{"1 µs on a node with two batches", Room{Free: 78_408}, 1600, 0},
+		{"100 µs on an idle node", Room{Free: 808, Idle: 8}, 0, 8},
+		{"100 µs on a busy node", Room{Free: 800}, 8, 0},
+	} {
+		if got := test.room.InBatches(test.taken); got != (Room{Free: test.room.Free, Idle: test.want}) {
+			t.Errorf("%s: the room is %+v, want %d tasks at once", test.name, got, test.want)
+		}
+	}
+}

@@ -87,7 +87,7 @@ func (sb *spillback) forwardExcess(c *scheduler.Class) {
 		if idle >= left {
 			break
 		}
-		if room := sb.roomAt(l, t); room.Free > 0 {
+		if room := sb.batchRoomAt(l, t); room.Free > 0 {
 			links, rooms, idle = append(links, l), append(rooms, room), idle+room.Idle
 		}
 	}
@@ -103,7 +103,7 @@ func (sb *spillback) refill(l *link, t *template) {
 		return
 	}
 	if left := sb.sched.Backlog(t.class, sb.loop.now()); left > 0 {
-		n := sb.roomAt(l, t).Share(left, cmp.Or(len(t.routing.targets), len(t.job.links)))
+		n := sb.batchRoomAt(l, t).Share(left, cmp.Or(len(t.routing.targets), len(t.job.links)))
 		sb.findPeers(t, left-sb.forwardBacklog(l, t, n))
 	}
 }
@@ -120,6 +120,7 @@ func (sb *spillback) forwardBacklog(l *link, t *template, n int) int {
 		l.capacity[t].taken++
 		sb.forward(l, excess)
 	}
+	t.routing.unbatched = max(0, t.routing.unbatched-len(tasks))
 	return len(tasks)
 }
 

@@ -73,6 +73,16 @@ func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}
 }
 
+// batchRoomAt is roomAt for a backlog that is divided among peers. A peer gets a batch only if the tasks can be recalled from it.
+// Tasks that a peer has returned are not batched again: they are probably long, so the next peer would return them too.
+func (sb *spillback) batchRoomAt(l *link, t *template) scheduler.Room {
+	room := sb.roomAt(l, t)
+	if p := l.capacity[t]; room.Free > 0 && p.concurrent > 0 && t.recallable() && t.routing.unbatched == 0 {
+		return room.InBatches(int(p.taken))
+	}
+	return room
+}
+
 // requestReport asks a peer for a capacity report, unless a request is outstanding or it is too early for another.
 func (sb *spillback) requestReport(l *link, t *template) {
 	if p := l.capacity[t]; !p.asked && sb.loop.now() >= p.next {

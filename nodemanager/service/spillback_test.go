@@ -78,7 +78,7 @@ func (c *control) FindRoom(_ context.Context, r *mobulav1.FindRoomRequest, _ ...
 			others = []id.Node{node}
 		}
 	}
-	for _, node := range others {
+	for _, node := range others[:min(len(others), int(r.GetNodes()))] {
 		resp.Rooms = append(resp.Rooms, &mobulav1.Room{Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Tasks: 1})
 	}
 	return resp, nil

@@ -60,6 +60,7 @@ type templateRouting struct {
 	selection  selectionBackoff
 
 	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
+	unbatched      int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
 
 	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
 	refusals      refusalExpiry
