@@ -100,6 +100,8 @@ def median(rounds: list[Figures]) -> Figures:
 
 
 def table(header: list[str], rows: list[list[str]]) -> str:
+    if not rows:
+        return ""
     lines = ["| " + " | ".join(row) + " |" for row in (header, *rows)]
     return "\n".join([lines[0], "|---|" + "--:|" * (len(header) - 1), *lines[1:], ""])
 
