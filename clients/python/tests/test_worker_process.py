@@ -139,3 +139,15 @@ print(at_the_fork, blocked(), signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
     assert (sorted(done.stdout.splitlines()), done.stderr) == (["[2] set() False", "[2] set() True"], "")
+
+
+def test_a_new_worker_reads_a_stored_value_without_an_import() -> None:
+    """The node's signal may handle the value's frames in the middle of a task, and that task may be importing the same module."""
+
+    @mobula.remote(runtime_env={"env_vars": {"NEEDS_A_NEW_WORKER": "1"}})
+    def imports_of_get(refs: list[Any]) -> list[str]:
+        before = set(sys.modules)
+        mobula.get(refs)
+        return sorted(set(sys.modules) - before)
+
+    assert mobula.get(imports_of_get.remote([mobula.put(bytes(1 << 20))]), timeout=60) == []

@@ -8,6 +8,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, NoReturn
 
+import mobula._session.store  # noqa: F401  # The signal handler needs it, and must not import: it may have interrupted the same import.
 from mobula._session import takeover
 from mobula._session.process import process, raise_file_limit
 from mobula._worker import children, stacks, stdio
