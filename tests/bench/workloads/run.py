@@ -87,7 +87,7 @@ def measure_all(systems: list[str], workloads: list[str], options: argparse.Name
     rounds: dict[tuple[str, str], list[Figures]] = defaultdict(list)
     for number in range(max(options.rounds, options.slow_rounds)):
         for system in systems:
-            if number < (options.slow_rounds if system in ("ray", "dask") else options.rounds):
+            if number < (options.slow_rounds if system == "dask" else options.rounds):
                 print(f"round {number + 1}: {system}", file=sys.stderr, flush=True)
                 for workload, figures in measure(system, commands[system] + workloads).items():
                     rounds[system, workload].append(figures)
@@ -143,8 +143,8 @@ def main() -> None:
     parser.add_argument("--readme", action="store_true", help="print only the table of the README")
     parser.add_argument("--on", nargs="+", choices=SYSTEMS, help="the systems (default: all)")
     parser.add_argument("--only", nargs="+", choices=[*WORKLOADS, *SWEEPS], help="the workloads (default: all)")
-    parser.add_argument("--rounds", type=int, default=3, help="how often each system but Ray and Dask runs (default: 3)")
-    parser.add_argument("--slow-rounds", type=int, default=1, help="how often Ray and Dask run (default: 1)")
+    parser.add_argument("--rounds", type=int, default=3, help="how often each system but Dask runs (default: 3)")
+    parser.add_argument("--slow-rounds", type=int, default=1, help="how often Dask runs (default: 1)")
     parser.add_argument("--ray-python", type=Path, help="a Python that has Ray already")
     parser.add_argument("--dask-python", type=Path, help="a Python that has Dask's `distributed` already")
     options = parser.parse_args()
