@@ -20,6 +20,32 @@ def test_a_get_pauses_only_for_many_results_and_for_a_small_share_of_its_time() 
     assert batching.pause_for(1000, 100) == 0.008
 
 
+def test_the_results_of_earlier_calls_count_as_ahead() -> None:
+    ids = [b"rootroot" + n.to_bytes(8, "big") + INDEX_0 for n in range(200, 300)]
+    pending = dict(enumerate(ids))
+    assert batching.results_ahead(pending, ids[0], 1) == 1
+    assert batching.results_ahead(pending, ids[0], 500) == 100
+    assert batching.results_ahead(pending, ids[98], 2) == 99
+    assert batching.results_ahead({}, ids[0], 2) == 0
+    for other_root in (b"\0" * 8, b"\xff" * 8):
+        assert batching.results_ahead(pending, other_root + ids[99][8:], 1) == 1
+
+
+def test_a_get_of_the_last_calls_pauses_again_after_each_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = FakeNode()
+    s: Any = node.open()
+    ids = [s.submit(1, packed()) + INDEX_0 for _ in range(50)]
+    sequences, ahead = iter(range(1, 51)), []
+    monkeypatch.setattr(session, "pause_for", lambda expected, _: (ahead.append(expected), 0.001)[1])
+    monkeypatch.setattr(s._batching, "pause", lambda *_: node.result(next(sequences), encoded()))  # one result arrives in each pause
+    try:
+        assert len(Background(lambda: s.get(ids[48:49])).result()) == 1  # type: ignore[arg-type]
+    finally:
+        node.close()
+        s.close()
+    assert ahead == list(range(49, 0, -1))
+
+
 class Paused:
     """A session whose leader is in a pause of an hour, in a get of the first two of three calls."""
 

@@ -1,4 +1,4 @@
-"""Lets a driver that waits for many results read them in batches.
+"""Lets a driver that waits for many results, or for results that follow many others, read them in batches.
 
 A thread that is blocked on the socket is woken for every result, and that takes CPU time from the workers. So the leader first pauses, while results
 collect in the socket. The pause ends at once if another thread needs the socket.
@@ -7,7 +7,7 @@ collect in the socket. The pause ends at once if another thread needs the socket
 from __future__ import annotations
 
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from mobula._wire.conn import Conn
@@ -19,6 +19,20 @@ _SHARE = 1 / 16
 _PAUSE_MIN, _PAUSE_MAX = 0.001, 0.008
 _READ_MAX = 16 << 10
 """After a read of so many bytes, the socket could fill up during a pause."""
+
+
+def results_ahead(pending: dict[int, Any], oid: bytes, wanted: int) -> int:
+    """Estimates how many results arrive before a get can return. It waits for ``wanted`` values, of which oid is the first.
+
+    Those are the values themselves, or else the results of earlier calls, as when the get waits for the end of a chain of tasks. ``pending`` has
+    the unfinished calls in their order of submission. The ids of calls count up, so they bound the number of later calls.
+    """
+    if not pending:
+        return 0
+    newest = next(reversed(pending.values()))
+    newest_id = newest if type(newest) is bytes else newest.task_id
+    later = int.from_bytes(newest_id[:16], "big") - int.from_bytes(oid[:16], "big")
+    return max(min(wanted, len(pending)), len(pending) - later if later >= 0 else 0)
 
 
 def pause_for(outstanding: int, waited: float) -> float:

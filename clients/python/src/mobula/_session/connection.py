@@ -227,9 +227,9 @@ class Connection(Objects):
 
     def _lead(self, waiter: Waiter, deadline: float | None) -> bool:
         """Reads until the waiter is satisfied. Returns False if the deadline passes first."""
-        if waiter.pause and not (self._followers or self._callbacks):
-            self._batching.pause(self._conn, waiter.pause)
         while waiter.need > 0:
+            if waiter.pause is not None and not (self._followers or self._callbacks) and (seconds := waiter.pause()):
+                self._batching.pause(self._conn, seconds)
             timeout = None
             if deadline is not None:
                 timeout = deadline - time.monotonic()

@@ -9,10 +9,11 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Sequence
+from functools import partial
 from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.batching import pause_for
+from mobula._session.batching import pause_for, results_ahead
 from mobula._session.connection import Connection
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
 from mobula._session.shared_types import (
@@ -292,9 +293,9 @@ class Session(Connection):
                     self.ask(ids[at:], True)
                 if meanwhile is not None and got:
                     meanwhile(got)
-                pause = 0.0
-                if deadline is None and self.role == session_pb2.ROLE_DRIVER:
-                    pause = pause_for(min(len(ids) - at, len(self._pending)), time.monotonic() - began)
+                pause = None
+                if deadline is None and self.role == session_pb2.ROLE_DRIVER and len(self._pending) > 1:
+                    pause = partial(self._pause_before, oid, len(ids) - at, began)
                 value = self._await(oid, deadline, timeout, release_cpu=release_cpu, pause=pause)
             try:
                 stored = self.payloads.open(oid, value)  # type: ignore[arg-type]
@@ -307,6 +308,12 @@ class Session(Connection):
         self.forget_unheld(ids)
         return got
 
+    def _pause_before(self, oid: bytes, wanted: int, began: float) -> float:
+        """Returns how long a get may pause before it reads. The get still wants so many values, of which oid is the first."""
+        with self._lock:
+            expected = results_ahead(self._pending, oid, wanted)
+        return pause_for(expected, time.monotonic() - began)
+
     def peek(self, object_id: bytes) -> Stored | None:
         """Returns the value of an object if it has arrived, or None."""
         value = self._values.get(object_id)
@@ -315,14 +322,14 @@ class Session(Connection):
         except Moved:
             return self.get((object_id,))[0]  # the node has the value, so this does not wait long
 
-    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool = True, pause: float = 0.0) -> bytes:
+    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool, pause: Callable[[], float] | None) -> bytes:
         """Waits for the value of a requested object."""
         while True:
             value = self._values.get(oid)
             if value:
                 return value  # type: ignore[return-value]
             waiter = Waiter()
-            waiter.pause = 0.0 if oid in self._asked else pause  # the answer to a request comes at once
+            waiter.pause = None if oid in self._asked else pause  # the answer to a request comes at once
             if not self.expect(waiter, oid):
                 self.ask((oid,), True)
                 continue

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from struct import Struct
 from threading import Lock
 from typing import NamedTuple, Protocol
@@ -137,7 +137,7 @@ class Waiter:
         self.lock = Lock()
         self.lock.acquire()
         self.parked = False  # True while the thread is blocked on self.lock; releasing the lock wakes it
-        self.pause = 0.0  # how many seconds the thread may let results collect before it reads them; see `batching`
+        self.pause: Callable[[], float] | None = None  # returns how long the thread may let results collect before a read; see `batching`
         self.blocked_task: int | None = None  # the handle of the task that has released its CPU for this wait
         self.asked = b""  # the encoded field of Blocked that names the awaited result, which the node may already have sent
 
