@@ -28,13 +28,15 @@ func appendBounded[T any](list []T, v T) []T {
 	return append(list, v)
 }
 
-// without removes t from list. It is fastest when t is the first entry, which is the usual case.
+// without removes t from list, and keeps the order. Its cost depends only on the number of entries before t, which is usually small.
 func without[T any](list []*T, t *T) []*T {
-	if len(list) > 0 && list[0] == t {
-		list[0] = nil
-		return list[1:]
+	i := slices.Index(list, t)
+	if i < 0 {
+		return list
 	}
-	return slices.DeleteFunc(list, func(x *T) bool { return x == t })
+	copy(list[1:], list[:i])
+	list[0] = nil
+	return list[1:]
 }
 
 // mustEncode encodes a message that the node has built.
