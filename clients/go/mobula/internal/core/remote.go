@@ -23,12 +23,8 @@ func (rt *Runtime) store(ctx context.Context, e codec.Encoded) (*mobulav1.Block,
 	return remote.Upload(ctx, parts)
 }
 
-// openAwaited is Open for the value of an object. A remote driver downloads a stored value.
-func (rt *Runtime) openAwaited(ctx context.Context, o *session.Object, encoded []byte) (Opened, error) {
-	remote := rt.Session.Remote()
-	if remote == nil {
-		return rt.Open(encoded)
-	}
+// openRemote is Open for a remote driver, which downloads a stored value.
+func (rt *Runtime) openRemote(ctx context.Context, remote *session.Remote, o *session.Object, encoded []byte) (Opened, error) {
 	var m mobulav1.Value
 	if m.UnmarshalVTUnsafe(encoded) != nil || m.GetBlock() == nil || m.GetFormat() != mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK {
 		return rt.Open(encoded)

@@ -175,7 +175,12 @@ func use(ctx context.Context, rt *Runtime, o *session.Object, f func(codec.Encod
 		return rt.waitError(ctx, o, err)
 	}
 	defer o.EndRead(encoded)
-	e, err := rt.openAwaited(ctx, o, encoded)
+	var e Opened
+	if remote := rt.Session.Remote(); remote != nil {
+		e, err = rt.openRemote(ctx, remote, o, encoded)
+	} else {
+		e, err = rt.Open(encoded)
+	}
 	if err != nil {
 		return err
 	}
