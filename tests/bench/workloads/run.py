@@ -35,6 +35,7 @@ WORKLOADS = {
     "actor": "5,000 actor calls, one at a time",
     "dicts": "100 tasks that take and return 5,000 small dicts",
 }
+README_WORKLOADS = [name for name in WORKLOADS if name != "once"]
 SWEEPS = {"metg-independent": "METG(50%), independent tasks", "metg-graph": "METG(50%), steps of two tasks"}
 IDEAL_SECONDS = {"short": 0.5, "long": 1.0, "graph": 0.2}
 GOALS = [
@@ -151,7 +152,7 @@ def main() -> None:
     if min(options.rounds, options.slow_rounds) < 1:
         parser.error("each system needs at least one round")
     systems = options.on or (README_SYSTEMS if options.readme else list(SYSTEMS))
-    workloads = options.only or [*WORKLOADS, *(() if options.readme else SWEEPS)]
+    workloads = options.only or (README_WORKLOADS if options.readme else [*WORKLOADS, *SWEEPS])
     results = measure_all(systems, workloads, options)
     print(times(results, systems, workloads))
     if not options.readme:
