@@ -140,10 +140,14 @@ def profile(results: Results) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="Measure tasks that do work, on Mobula and on its peers.")
+    parser = argparse.ArgumentParser(
+        description="Measure tasks that do work, on Mobula and on its peers.",
+        epilog="workloads:\n" + "\n".join(f"  {name:18}{text}" for name, text in (WORKLOADS | SWEEPS).items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     parser.add_argument("--readme", action="store_true", help="print only the table of the README")
-    parser.add_argument("--on", nargs="+", choices=SYSTEMS, help="the systems (default: all)")
-    parser.add_argument("--only", nargs="+", choices=[*WORKLOADS, *SWEEPS], help="the workloads (default: all)")
+    parser.add_argument("--on", action="extend", nargs="+", choices=SYSTEMS, help="the systems (default: all)")
+    parser.add_argument("--only", action="extend", nargs="+", choices=[*WORKLOADS, *SWEEPS], help="the workloads (default: all)")
     parser.add_argument("--rounds", type=int, default=3, help="how often each system but Dask runs (default: 3)")
     parser.add_argument("--slow-rounds", type=int, default=1, help="how often Dask runs (default: 1)")
     parser.add_argument("--ray-python", type=Path, help="a Python that has Ray already")
