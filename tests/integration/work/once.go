@@ -1,6 +1,7 @@
 package work
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -20,8 +21,8 @@ func Note(path string, number int, behaviour string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer f.Close() //nolint:errcheck // The write reports what matters.
 	_, err = fmt.Fprintln(f, number)
+	err = errors.Join(err, f.Close())
 	switch behaviour {
 	case NoteCrashes:
 		os.Exit(1) //nolint:forbidigo // The crash is its purpose.
