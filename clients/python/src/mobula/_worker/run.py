@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
 from functools import cache, partial
 from itertools import islice
-from types import AsyncGeneratorType, GeneratorType, ModuleType
+from types import AsyncGeneratorType, GeneratorType, ModuleType, NoneType
 from typing import TYPE_CHECKING, Any
 
 from mobula import _values
@@ -159,9 +159,9 @@ _NONE = _values.pack(None).meta
 
 def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> Results:
     """Packs the return value of a function. A generator is run to its end."""
-    if entry.plain and (scalar := _NONE if value is None else encode_scalar(value)):
-        return scalar
     kind = type(value)
+    if entry.plain and (scalar := _NONE if kind is NoneType else encode_scalar(value)):
+        return scalar
     if entry.plain and kind is not GeneratorType and kind is not AsyncGeneratorType:
         return [_values.pack(value)]
     if kind is AsyncGeneratorType and entry.function is not None:  # only for a function; an actor's async generator runs in the actor's loop
