@@ -379,6 +379,23 @@ def test_a_signal_interrupts_who_reads_and_leaves_the_lead(module: ModuleType, e
     assert s._values[oid(1)] == b"value"
 
 
+@pytest.mark.parametrize("module", BOTH)
+def test_a_read_continues_after_a_signal_handler_has_changed_errno(module: ModuleType, ends: tuple[socket.socket, socket.socket]) -> None:
+    def handle(*_: object) -> None:
+        ends[1].send(result(1, b"value"))
+        assert not os.path.exists("/no such file")
+
+    s = leader(module, ends[0])
+    before = signal.signal(signal.SIGUSR1, handle)
+    try:
+        sender = signal_when(lambda: s._leader is not None, signal.SIGUSR1)
+        s._lead_for(oid(1))
+        sender.join()
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert s._values[oid(1)] == b"value"
+
+
 def leader(module: ModuleType, sock: socket.socket) -> Any:
     """Returns a session with call 1 under way whose frames come from a socket."""
     s = make_session(module)

@@ -171,6 +171,7 @@ int receive(Pipe *pipe, int flags)
 {
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(FILES_MAX * sizeof(int))];
     ssize_t count;
+    bool interrupted;
     struct iovec part;
     struct msghdr message;
     if (!is_open(pipe))
@@ -181,9 +182,10 @@ int receive(Pipe *pipe, int flags)
         Py_BEGIN_ALLOW_THREADS
         count = await_message(pipe->fd, pipe->wait_ms, &message, flags);
         Py_END_ALLOW_THREADS
-        if (count < 0 && errno == EINTR && PyErr_CheckSignals() < 0)
+        interrupted = count < 0 && errno == EINTR; /* a signal's handler may change errno */
+        if (interrupted && PyErr_CheckSignals() < 0)
             return -1;
-    } while (count < 0 && errno == EINTR);
+    } while (interrupted);
     if (count > 0 && message.msg_controllen == 0 && !(message.msg_flags & MSG_CTRUNC))
         return take(pipe, count) < 0 ? -1 : 1;
     if (count >= 0)
