@@ -244,6 +244,7 @@ def test_both_submit_alike(calls: list[tuple[bytes, int]], sequence: int, credit
     sessions = [make_session(_pure), make_session(_fast)]
     for s in sessions:
         s._sequence, s._credit_bytes = sequence, credit
+        s._arm = s._flush  # The connection is busy, so C writes where Python arms the flusher.
         for fields, release in calls:
             s._last = float("inf")  # the clock stands still
             made = s.submit_plain(fields)
@@ -270,14 +271,16 @@ def test_a_burst_is_written_in_parts(module: ModuleType) -> None:
     s = make_session(module)
     for _ in range(70):
         s._last = float("inf") if s._burst else 0.0  # the clock stands still
+        s._conn._tail = b"busy" if s._burst < 2 else None  # C leaves the first writes to _flush only if the connection is busy
         s._kick()
-    assert s.log == ["write", "write", "arm", "write", "write"]
+    assert s.log == ["write", "write", *(["arm"] if module is _pure else []), "write", "write"]
+    s.log.clear()
     s._conn.out_bytes, s._last = 70_000, float("inf")
     s._kick()
-    assert len(s.log) == 6
-    s._last = 0.0
+    assert s.log == ["write"]
+    s._last, s._conn._tail = 0.0, b"busy"
     s._kick()
-    assert len(s.log) == 7 and s._burst == 1
+    assert s.log == ["write", "write"] and s._burst == 1
 
 
 @needs_c
@@ -394,6 +397,15 @@ def test_a_read_continues_after_a_signal_handler_has_changed_errno(module: Modul
     finally:
         signal.signal(signal.SIGUSR1, before)
     assert s._values[oid(1)] == b"value"
+
+
+@pytest.mark.parametrize("module", BOTH)
+def test_waiting_for_a_call_ends_a_burst(module: ModuleType, ends: tuple[socket.socket, socket.socket]) -> None:
+    s = leader(module, ends[0])
+    s._burst = 5
+    ends[1].send(result(1, b"value"))
+    s._lead_for(oid(1))
+    assert s._burst == 0
 
 
 def leader(module: ModuleType, sock: socket.socket) -> Any:

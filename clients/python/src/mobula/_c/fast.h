@@ -19,6 +19,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <time.h>
+
+#ifndef MSG_NOSIGNAL
+#define MSG_NOSIGNAL 0 /* Python ignores SIGPIPE */
+#endif
+enum { SEND_FLAGS = MSG_DONTWAIT | MSG_NOSIGNAL };
+enum { OUT_MAX = 65536 }; /* the most bytes whose write is deferred */
 
 /* Of docs/protocol.md, mobula._wire.frames and mobula._wire.pure: the tests hold the two implementations against each other. */
 enum { HEADER_SIZE = 8, FRAME_MAX = 1 << 20, KIND_SUBMIT = 10, KIND_RELEASE = 13, KIND_RESULT = 18, KIND_DONE = 49, TASK_ID = 16, OBJECT_ID = 20, FORMAT_ERROR = 3, VARINT_MAX = 10 };
@@ -39,6 +47,8 @@ NAMES(DECLARE_NAME)
 #define VISIT(type, name, field) Py_VISIT(((type *)op)->field);
 #define CLEAR(type, name, field) Py_CLEAR(((type *)op)->field);
 
+typedef struct Deferred Deferred;
+
 /* What a connection writes and reads. */
 typedef struct {
     PyObject_HEAD
@@ -51,6 +61,7 @@ typedef struct {
     PyObject *got;        /* list with what a receive returned, until it is taken note of */
     PyObject *buffer;     /* bytearray into which is read */
     PyObject *data;       /* bytes that were read, handled up to at */
+    Deferred *deferred;   /* bytes that precede out; it is empty while there is a tail, and NULL before its first use */
     long long at, out_bytes;
     int fd;
     int wait_ms; /* how long a read waits for the first byte; -1 is no limit */
@@ -100,6 +111,13 @@ static inline Pipe *pipe_of(Core *self)
     return (Pipe *)self->conn;
 }
 
+static inline int64_t monotonic_ns(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+}
+
 static inline bool is_list(PyObject *object)
 {
     return object != NULL && PyList_Check(object);
@@ -121,11 +139,22 @@ PyObject *protocol_error_class(void);
 /* Frees an object with clear. */
 void dealloc(PyObject *op, inquiry clear);
 
+/* deferred.c: starts the thread for a socket. Returns NULL, without raising, if there is no memory or no thread. */
+Deferred *deferred_start(int fd);
+/* Stops the thread, waits for it, and discards the bytes. It accepts NULL. */
+void deferred_stop(Deferred *self);
+/* Appends bytes that must be written by the time `due` of monotonic_ns. Returns false if they do not fit. */
+bool deferred_add(Deferred *self, const char *bytes, size_t size, int64_t due);
+/* Removes the unwritten bytes, and returns them followed by the bytes `later`. */
+PyObject *deferred_take(Deferred *self, PyObject *later);
+
 /* pipe.c: whether __init__ has set everything. */
 bool is_open(Pipe *pipe);
 /* Writes what waits, if nobody else writes, no descriptors go with it, and the socket takes it at once: 1 then; 0 leaves the rest to
  * Conn.flush, as errors of the socket, which come again there. */
 int send_now(Pipe *pipe);
+/* Has the pending output written by the time `due` of monotonic_ns, and returns 1. Returns 0 if the caller must write the output now. */
+int send_later(Pipe *pipe, int64_t due);
 /* Reads once, waiting for as long as it takes unless flags say otherwise: 1 when bytes came, 0 when none came in time, 2 when Conn.receive
  * has to look at what came. */
 int receive(Pipe *pipe, int flags);

@@ -3,11 +3,7 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <sys/socket.h>
 
-#ifndef MSG_NOSIGNAL
-#define MSG_NOSIGNAL 0 /* Python ignores SIGPIPE */
-#endif
 #ifdef MSG_CMSG_CLOEXEC
 const int receive_flags = MSG_CMSG_CLOEXEC;
 #else
@@ -40,6 +36,7 @@ static int pipe_clear(PyObject *op)
 
 static void pipe_dealloc(PyObject *op)
 {
+    deferred_stop(((Pipe *)op)->deferred);
     dealloc(op, pipe_clear);
 }
 
@@ -73,6 +70,8 @@ static PyObject *join(PyObject *frames)
         }
         size += PyBytes_Size(frame);
     }
+    if (count == 1)
+        return Py_NewRef(PyList_GetItem(frames, 0));
     PyObject *joined = PyBytes_FromStringAndSize(NULL, size);
     char *to = joined == NULL ? NULL : PyBytes_AsString(joined);
     for (Py_ssize_t i = 0; to != NULL && i < count; i++) {
@@ -83,24 +82,81 @@ static PyObject *join(PyObject *frames)
     return joined;
 }
 
-int send_now(Pipe *pipe)
+/* Reports whether the pending output may be taken: nobody writes or appends, and no descriptors go with it. Returns -1 if it raises. */
+static int may_take_output(Pipe *pipe)
 {
     if (!is_open(pipe))
         return -1;
     if (pipe->tail != Py_None || PyList_Size(pipe->sent) || PyList_Size(pipe->files_out))
         return 0;
-    int writable = is_free(pipe->write_lock);
-    if (writable > 0)
-        writable = is_free(pipe->lock);
-    if (writable <= 0 || PyList_Size(pipe->out) == 0)
-        return writable;
-    PyObject *data = join(pipe->out), *number;
-    if (data == NULL || PyList_SetSlice(pipe->out, 0, PyList_Size(pipe->out), NULL) < 0) {
+    int status = is_free(pipe->write_lock);
+    return status > 0 ? is_free(pipe->lock) : status;
+}
+
+static int clear_output(Pipe *pipe)
+{
+    pipe->out_bytes = 0;
+    return PyList_SetSlice(pipe->out, 0, PyList_Size(pipe->out), NULL);
+}
+
+/* Takes the deferred bytes back, and returns them followed by `later`. It steals that reference, which may be NULL after an error. */
+static PyObject *behind_deferred(Pipe *pipe, PyObject *later)
+{
+    if (later == NULL || pipe->deferred == NULL)
+        return later;
+    PyObject *all = deferred_take(pipe->deferred, later);
+    Py_DECREF(later);
+    return all;
+}
+
+int send_later(Pipe *pipe, int64_t due)
+{
+    int status = may_take_output(pipe);
+    if (status <= 0 || PyList_Size(pipe->out) == 0)
+        return status;
+    if (pipe->out_bytes > OUT_MAX || pipe->fd < 0 || (pipe->deferred == NULL && (pipe->deferred = deferred_start(pipe->fd)) == NULL))
+        return 0;
+    PyObject *data = join(pipe->out);
+    if (data == NULL)
+        return -1;
+    bool added = deferred_add(pipe->deferred, PyBytes_AsString(data), (size_t)PyBytes_Size(data), due);
+    Py_DECREF(data);
+    return added && clear_output(pipe) < 0 ? -1 : added;
+}
+
+static PyObject *pipe_take_deferred(PyObject *op, PyObject *Py_UNUSED(none))
+{
+    Pipe *pipe = (Pipe *)op;
+    PyObject *data = is_open(pipe) ? behind_deferred(pipe, PyBytes_FromString("")) : NULL;
+    if (data == NULL)
+        return NULL;
+    if (PyBytes_Size(data) > 0) {
+        Py_DECREF(pipe->tail);
+        pipe->tail = Py_NewRef(data);
+    }
+    Py_DECREF(data);
+    Py_RETURN_NONE;
+}
+
+static PyObject *pipe_stop_deferring(PyObject *op, PyObject *Py_UNUSED(none))
+{
+    Pipe *pipe = (Pipe *)op;
+    deferred_stop(pipe->deferred);
+    pipe->deferred = NULL;
+    Py_RETURN_NONE;
+}
+
+int send_now(Pipe *pipe)
+{
+    int status = may_take_output(pipe);
+    if (status <= 0)
+        return status;
+    PyObject *data = behind_deferred(pipe, join(pipe->out)), *number;
+    if (data == NULL || clear_output(pipe) < 0) {
         Py_XDECREF(data);
         return -1;
     }
-    pipe->out_bytes = 0;
-    ssize_t sent = send(pipe->fd, PyBytes_AsString(data), (size_t)PyBytes_Size(data), MSG_DONTWAIT | MSG_NOSIGNAL);
+    ssize_t sent = PyBytes_Size(data) == 0 ? 0 : send(pipe->fd, PyBytes_AsString(data), (size_t)PyBytes_Size(data), SEND_FLAGS);
     if (sent == PyBytes_Size(data)) {
         Py_DECREF(data);
         return 1;
@@ -207,6 +263,8 @@ static PyObject *pipe_receive_now(PyObject *op, PyObject *flags)
 
 static PyMethodDef pipe_methods[] = {
     {"_send_now", pipe_send_now, METH_NOARGS, PyDoc_STR("Writes what waits, if it can go at once and whole; False leaves it to flush.")},
+    {"_take_deferred", pipe_take_deferred, METH_NOARGS, PyDoc_STR("Moves the deferred output to _tail. Needs _write_lock.")},
+    {"_stop_deferring", pipe_stop_deferring, METH_NOARGS, PyDoc_STR("Discards the deferred output, and stops the thread that writes it.")},
     {"_receive_now", pipe_receive_now, METH_O, PyDoc_STR("Reads once: True when bytes came, False when not, None when what came is in _got.")},
     {NULL, NULL, 0, NULL},
 };

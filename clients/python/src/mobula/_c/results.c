@@ -326,6 +326,7 @@ static PyObject *lead(Core *self, PyObject *token, Wants first, Wants further)
 
 PyObject *core_lead_for(PyObject *op, PyObject *oid)
 {
+    ((Core *)op)->burst = 0;
     return is_whole((Core *)op) ? lead((Core *)op, oid, wants_result, wants_value) : NULL;
 }
 

@@ -1,11 +1,9 @@
 /* Calls and holds of a session: the base of mobula._session.objects.Objects. */
 #include "fast.h"
 
-#include <time.h>
-
 /* Of mobula._wire.pure, which says why. */
-enum { BURST_FREE = 2, BURST_EVERY = 32, OUT_MAX = 65536, RELEASES = 64 };
-static const double BURST_SECONDS = 300e-6;
+enum { BURST_FREE = 2, BURST_EVERY = 32, RELEASES = 64 };
+static const double BURST_SECONDS = 300e-6, DEFER_SECONDS = 0.001, DEFER_QUEUED_SECONDS = 0.004;
 
 unsigned char *put_varint(unsigned char *p, uint64_t n)
 {
@@ -202,19 +200,32 @@ static PyObject *core_flush(PyObject *op, PyObject *Py_UNUSED(none))
     Py_RETURN_NONE;
 }
 
+/* Has the pending output written by a time of the monotonic clock, in seconds. */
+static int flush_by(Core *self, double due)
+{
+    int deferred = send_later(pipe_of(self), (int64_t)(due * 1e9));
+    return deferred == 0 ? call((PyObject *)self, s__flush) : deferred < 0 ? -1 : 0;
+}
+
+static PyObject *core_flush_within(PyObject *op, PyObject *argument)
+{
+    double seconds = PyFloat_AsDouble(argument);
+    if (PyErr_Occurred() || !is_whole((Core *)op) || flush_by((Core *)op, (double)monotonic_ns() * 1e-9 + seconds) < 0)
+        return NULL;
+    Py_RETURN_NONE;
+}
+
 /* Writes what is pending, or leaves it to others in a burst. */
 static int kick(Core *self)
 {
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    double now = (double)t.tv_sec + (double)t.tv_nsec * 1e-9;
+    double now = (double)monotonic_ns() * 1e-9;
     self->burst = now - self->last > BURST_SECONDS ? 1 : self->burst + 1;
     self->last = now;
     if (self->burst <= BURST_FREE)
         return flush(self);
     if (self->burst % BURST_EVERY == 0 || pipe_of(self)->out_bytes > OUT_MAX)
         return call((PyObject *)self, s__flush);
-    return self->armed ? 0 : call((PyObject *)self, s__arm);
+    return flush_by(self, now + (PyObject_Size(self->inbox) > 0 ? DEFER_QUEUED_SECONDS : DEFER_SECONDS));
 }
 
 static PyObject *core_kick(PyObject *op, PyObject *Py_UNUSED(none))
@@ -300,6 +311,7 @@ static PyMethodDef core_methods[] = {
     {"new_id", core_new_id, METH_NOARGS, PyDoc_STR("Returns a fresh task id of 16 bytes.")},
     {"submit_plain", core_submit_plain, METH_O, PyDoc_STR("Submits a call that has one result and nothing rare, and returns the id of its object.")},
     {"flush", core_flush, METH_NOARGS, PyDoc_STR("Writes what is pending, with what was released.")},
+    {"flush_within", core_flush_within, METH_O, PyDoc_STR("Has the pending output written within so many seconds.")},
     {"_lead_for", core_lead_for, METH_O, PyDoc_STR("Reads until the outcome of a call is here, if nobody else reads.")},
     {"_lead_for_work", core_lead_for_work, METH_NOARGS, PyDoc_STR("Reads until there is work, if nobody else reads.")},
     {"_kick", core_kick, METH_NOARGS, PyDoc_STR("Writes what is pending, or leaves it to others in a burst.")},

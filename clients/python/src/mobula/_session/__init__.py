@@ -23,7 +23,8 @@ pauses before it reads (`batching`).
 # Writing
 
 Frames are appended to one buffer. The appending thread writes the first few frames of a burst immediately, and later writes on every 32nd frame. The
-next waiting thread writes the remaining frames, or the flusher thread writes them within a few milliseconds.
+next waiting thread writes the remaining frames. Otherwise a thread in C writes them within a few milliseconds, without the interpreter lock
+(`_c/deferred.c`). If the extension is missing, the flusher thread does that.
 While an async actor has a backlog of calls, their results are gathered for a few milliseconds in the same way (`Connection.kick_result`).
 
 # Locks

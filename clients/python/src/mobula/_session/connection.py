@@ -112,7 +112,7 @@ class Connection(Objects):
     def kick_result(self) -> None:
         """Like `kick`, for a result or an item. While the event loop has a backlog, they are gathered, because each write wakes two processes.
 
-        The last calls of the backlog write them. If a call blocks the loop before that, the flusher writes them.
+        The last calls of the backlog write them. They are also written in time if a call blocks the loop before that.
         """
         if self.backlog < _BACKLOG_MIN:
             self._kick()
@@ -120,7 +120,7 @@ class Connection(Objects):
             self._gather_until = now + _GATHER_SECONDS
             self.flush()
         else:
-            self._arm()
+            self.flush_within(self._gather_until - now)
 
     def _flush(self) -> None:
         try:

@@ -58,7 +58,7 @@ class _Thread:
 
 
 class Flusher(_Thread):
-    """Does the work that signal handlers, finalizers and bursts of calls defer."""
+    """Does the work that signal handlers and finalizers defer. Without the loops in C, it also writes the last frames of a burst."""
 
     def __init__(self, connection: Connection) -> None:
         super().__init__("mobula-flusher", self._serve)

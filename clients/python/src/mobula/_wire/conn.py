@@ -157,6 +157,7 @@ class Conn(Pipe):
         """Sees to it that _tail has what is to be sent next; False when there is nothing. Needs _write_lock."""
         if self._sent:
             self._note_sent()
+        self._take_deferred()
         if self._tail is not None:
             return True
         with self._lock:
@@ -212,4 +213,5 @@ class Conn(Pipe):
 
     def close_socket(self) -> None:
         self._fd = -1  # the number may soon be that of another file
+        self._stop_deferring()
         self.sock.close()

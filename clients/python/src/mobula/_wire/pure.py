@@ -30,6 +30,8 @@ _BURST_FREE = 2
 """The first frames of a burst are written immediately, so that the peer can start to work."""
 _BURST_EVERY = 32
 """Later in a burst, this many frames are written together."""
+_DEFER_SECONDS, _DEFER_QUEUED_SECONDS = 0.001, 0.004
+"""How long a frame of a burst may wait for later frames. The longer time applies to a worker that has more tasks queued."""
 _RELEASES = 64
 """When this many releases are pending, the next submit sends them."""
 
@@ -68,6 +70,12 @@ class Pipe:
     def _send_now(self) -> bool:
         """Writes the pending output if all of it can be sent without blocking. Returns False to leave the output to flush."""
         return False
+
+    def _take_deferred(self) -> None:
+        """Moves the output that `Core.flush_within` has taken from `out` to _tail. Needs _write_lock. Only the loops in C take any."""
+
+    def _stop_deferring(self) -> None:
+        """Discards that output, and stops the thread that writes it. Call it before the socket is closed."""
 
     def _receive_now(self, flags: int) -> bool | None:
         """Reads once. Returns True if bytes arrived, False if none did, and None if the result of the read is in _got."""
@@ -164,6 +172,14 @@ class Core:
                 self._append_releases()
         self._flush()
 
+    def flush_within(self, seconds: float) -> None:
+        """Has the pending output written within so many seconds.
+
+        In C, that limit holds whatever user code does. Here the flusher writes the output after its own pause, and needs the interpreter lock.
+        """
+        if not self._armed:
+            self._arm()
+
     def _kick(self) -> None:
         """Writes the pending output, or defers the write during a burst."""
         now = _clock()
@@ -173,8 +189,8 @@ class Core:
             self.flush()  # includes the releases, so a loop of call and get needs one write instead of two
         elif not burst % _BURST_EVERY or self._conn.out_bytes > 65536:
             self._flush()
-        elif not self._armed:
-            self._arm()
+        else:
+            self.flush_within(_DEFER_QUEUED_SECONDS if self._inbox else _DEFER_SECONDS)
 
     def _dispatch(self) -> None:
         """Handles all complete frames that were received. Only the leader calls it. Needs the lock."""
@@ -268,6 +284,7 @@ class Core:
         It returns immediately if another thread is reading, or if the outcome must be requested first.
         """
         values, me = self._values, object()
+        self._burst = 0  # Calls that are made one at a time are no burst, however fast they are.
         try:
             with self._lock:
                 if self._leader is None and self._pending and object_id in values and object_id not in self._asked:
