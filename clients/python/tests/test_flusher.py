@@ -5,8 +5,13 @@ from __future__ import annotations
 import threading
 from typing import Any
 
+import pytest
+from fake_node import Background, FakeNode
+
 import mobula
+from mobula._gen import session_pb2
 from mobula._session.process import session
+from mobula._wire import frames
 
 
 def test_work_that_comes_while_the_flusher_ends_its_round_is_done() -> None:
@@ -30,3 +35,22 @@ def test_work_that_comes_while_the_flusher_ends_its_round_is_done() -> None:
     finally:
         s.work.on_execute(None)
         mobula.shutdown()
+
+
+@pytest.mark.parametrize("thread", ["main", "other"])
+def test_an_outcome_does_not_wait_for_the_end_of_the_next_task(thread: str) -> None:
+    node = FakeNode()
+    s = node.open(session_pb2.ROLE_WORKER)
+    try:
+        if thread == "main":
+            s.work.done_scalar(1, b"\x01", 1)
+            node.template()
+            node.execute(2)
+            s.read_ready()  # as the reader thread or the handler of the node's signal may do at this point
+            s.work.next_execute()
+        else:
+            Background(lambda: s.work.done_scalar(1, b"\x01", 1)).result()
+        assert node.expect(frames.DONE, session_pb2.Done).handle == 1
+    finally:
+        node.close()
+        s.close()

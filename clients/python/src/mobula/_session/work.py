@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 _TOGETHER = 512 << 10
 """The most bytes of inline results in one outcome, which is half of a frame."""
+_OUTCOME_SECONDS = 0.001
 
 
 class Work:
@@ -80,10 +81,14 @@ class Work:
             if not inbox and block and deadline is None:
                 connection.lead_for_work()
             try:
-                return inbox.popleft()
+                message = inbox.popleft()
             except IndexError:
                 if not block:
                     return None
+            else:
+                if block and connection.conn.out:  # the message has arrived after `_end` left the last outcome to this method
+                    connection.flush_within(_OUTCOME_SECONDS)
+                return message
             waiter = Waiter()
             with connection.lock:
                 connection.check()
@@ -195,7 +200,7 @@ class Work:
             connection.append(data)
         if self._callback is not None:
             connection.kick_result()
-        elif self.inbox or connection.led:
+        elif self.inbox or connection.led or threading.get_ident() != self._main:
             connection.kick()  # otherwise next_execute writes it
 
     def was_done(self, handle: int) -> None:
