@@ -142,7 +142,8 @@ def costs(options: argparse.Namespace) -> dict[str, list[float]]:
     figures: dict[str, list[float]] = {}
     with cluster_of([0, 0] + [CPUS_PER_NODE] * count) as (head, owner, *executors), go_driver(options.go_driver, owner.directory) as run:
         run([[1.0] * cpus])  # This opens the links and starts the workers.
-        for name, rounds in (("20 ms", [[0.02] * (100 * cpus)]), ("empty", [[0.0] * 100_000] * 3)):
+        empty = [[0.0] * 100_000] * 3  # A node's first thousands of tasks cost more, and in a large cluster they are a large share of these.
+        for name, rounds in (("20 ms", [[0.02] * (100 * cpus)]), ("empty", empty), ("empty, again", empty)):
             roles, tasks = ([owner], executors, [head]), sum(map(len, rounds))
             before = [node_seconds(role) for role in roles]
             rate = tasks / run(rounds)
