@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -39,10 +40,13 @@ func run(ctx context.Context, names []string) error {
 	}
 	for _, name := range names {
 		took, err := measure(ctx, name)
-		if err != nil {
+		seconds := took.Seconds()
+		if errors.Is(err, errNeverEfficient) {
+			seconds = math.NaN() // The other figures of the run are still valid.
+		} else if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if _, err := fmt.Fprintf(os.Stdout, "figures: {\"workload\": %q, \"seconds\": %g}\n", name, took.Seconds()); err != nil {
+		if _, err := fmt.Fprintf(os.Stdout, "figures: {\"workload\": %q, \"seconds\": %g}\n", name, seconds); err != nil {
 			return err
 		}
 	}
@@ -150,21 +154,26 @@ func records(ctx context.Context, tasks, size int) (time.Duration, error) {
 	return time.Since(start), nil
 }
 
-// smallestEfficientTask returns Task Bench's METG(50%): the task length at which the workers spend half of the time in tasks. It halves the
-// length until the efficiency is below 50 %, and interpolates between the last two lengths.
+// smallestEfficientTask returns Task Bench's METG(50%): the task length at which the workers spend half of the time in tasks. It halves or
+// doubles the length until the efficiency crosses 50 %, and interpolates between the last two lengths. If there is no such length, as on a
+// busy machine, it returns errNeverEfficient.
 func smallestEfficientTask(ctx context.Context, p pattern) (time.Duration, error) {
-	before := 0.0
-	for length := 2 * time.Millisecond; length > time.Microsecond; length /= 2 {
-		steps := int(sweep / length)
+	var before, factor float64
+	for length := time.Millisecond; time.Microsecond < length && length < sweep; length = time.Duration(float64(length) * factor) {
+		steps := max(8, int(sweep/length))
 		took, err := p(ctx, steps*workers, length)
 		if err != nil {
 			return 0, err
 		}
 		now := float64(steps) * length.Seconds() / took.Seconds()
-		if now < 0.5 && before >= 0.5 {
-			return time.Duration(float64(length) * math.Pow(2, (0.5-now)/(before-now))), nil
+		if factor != 0 && (now < 0.5) != (before < 0.5) {
+			return time.Duration(float64(length) / math.Pow(factor, (0.5-now)/(before-now))), nil
 		}
-		before = now
+		if before, factor = now, 0.5; now < 0.5 {
+			factor = 2
+		}
 	}
-	return 0, fmt.Errorf("the efficiency never crossed 50 %%, and was %.2f at the end", before)
+	return 0, errNeverEfficient
 }
+
+var errNeverEfficient = errors.New("the efficiency never crossed 50 %")

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import os
 import signal
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -31,7 +31,7 @@ WORKLOADS = {
     "once": "5,000 empty tasks with `max_retries=0`",
     "short": "10,000 independent tasks of 100 µs",
     "long": "2,000 independent tasks of 1 ms",
-    "graph": "2,000 steps of two 100 µs tasks, each needing both of the step before",
+    "graph": "2,000 steps of two 100 µs tasks, each needing both results of the step before",
     "actor": "5,000 actor calls, one at a time",
     "dicts": "100 tasks that take and return 5,000 small dicts",
 }
@@ -96,8 +96,8 @@ def measure_all(systems: list[str], workloads: list[str], options: argparse.Name
 
 
 def median(rounds: list[Figures]) -> Figures:
-    seconds = statistics.median_high(figures["seconds"] for figures in rounds)
-    return next((figures for figures in rounds if figures["seconds"] == seconds), rounds[0])
+    """Returns the round with the median time. A search that has found no efficient length counts as the slowest."""
+    return sorted(rounds, key=lambda figures: (math.isnan(figures["seconds"]), figures["seconds"]))[len(rounds) // 2]
 
 
 def table(header: list[str], rows: list[list[str]]) -> str:
@@ -112,7 +112,7 @@ def times(results: Results, systems: list[str], workloads: list[str]) -> str:
     for workload in workloads:
         seconds = [results[system, workload]["seconds"] for system in systems]
         if workload in SWEEPS:
-            rows.append([SWEEPS[workload], "", *(f"{s * 1e6:,.0f} µs" for s in seconds)])
+            rows.append([SWEEPS[workload], "", *("none found" if math.isnan(s) else f"{s * 1e6:,.0f} µs" for s in seconds)])
         else:
             ideal = f"{IDEAL_SECONDS[workload]:.2f} s" if workload in IDEAL_SECONDS else ""
             rows.append([WORKLOADS[workload], ideal, *(f"{s:.2f} s" for s in seconds)])
@@ -141,7 +141,7 @@ def profile(results: Results) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(
-        description="Measure tasks that do work, on Mobula and on its peers.",
+        description="Measure tasks that do work, on Mobula and on its peers. The first run installs Ray and Dask into .venv-ray and .venv-dask.",
         epilog="workloads:\n" + "\n".join(f"  {name:18}{text}" for name, text in (WORKLOADS | SWEEPS).items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
