@@ -163,7 +163,7 @@ def measure(name: str, on: str, nodes: int, options: argparse.Namespace) -> dict
         with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile("w+") as output:
             out = Path(folder, "figures.json")
             python = [str(options.ray_python)] if on == "Ray" else [sys.executable, "-m", "mobula.ray"]
-            flags = [f"--on={on}", f"--only={name}", f"--nodes={nodes}", f"--out={out}", f"--go-driver={options.go_driver}"]
+            flags = [f"--child={on}", f"--only={name}", f"--nodes={nodes}", f"--out={out}", f"--go-driver={options.go_driver}"]
             env = {**os.environ, **(offline(Path(folder)) if on == "Ray" else {})}
             with subprocess.Popen([*python, __file__, *flags], env=env, stdout=output, stderr=output, start_new_session=True) as process:
                 try:
@@ -226,20 +226,28 @@ def report(options: argparse.Namespace) -> None:
 def main() -> None:
     """Runs the measurements that the arguments ask for."""
     parser = argparse.ArgumentParser(description="How well tasks spread over the nodes of a cluster, and what a task costs each node.")
-    parser.add_argument("--only", choices=list(MEASUREMENTS), help="print one table")
-    parser.add_argument("--nodes", type=int, nargs="+", metavar="N", help="the sizes of the clusters (default 2 8 32, and 1 8 32 for the costs)")
-    parser.add_argument("--drivers", choices=LANGUAGES, nargs="+", default=LANGUAGES, help=f"default all; Ray runs only on {RAY_NODES} nodes")
+    parser.add_argument("--only", choices=list(MEASUREMENTS), help="print only the shares of the ideal speed, or only the CPU time per task")
+    parser.add_argument("--nodes", type=int, action="extend", nargs="+", metavar="N", help="cluster sizes (default 2 8 32; for the costs 1 8 32)")
+    parser.add_argument("--drivers", choices=LANGUAGES, action="extend", nargs="+", help=f"for the shares (default all; Ray on {RAY_NODES} nodes)")
     parser.add_argument("--repeats", type=int, default=1, metavar="N", help="print the medians of this many clusters (default 1)")
     parser.add_argument("--ray-python", type=Path, help="a Python that has Ray already: nothing is installed")
     parser.add_argument("--go-driver", type=Path, help="the program in tests/bench/scaling: nothing is built")
     parser.add_argument("--limit", type=float, default=300, metavar="S", help="how long a measurement may take (default 300 s)")
-    parser.add_argument("--on", choices=LANGUAGES, help=argparse.SUPPRESS)  # with --out, in the process of one measurement
+    parser.add_argument("--child", dest="on", choices=LANGUAGES, help=argparse.SUPPRESS)  # with --out, in the process of one measurement
     parser.add_argument("--out", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.on:
         options.out.write_text(json.dumps(MEASUREMENTS[options.only](options)))
-    else:
-        report(options)
+        return
+    if min(options.repeats, *(options.nodes or [1])) < 1:
+        parser.error("--nodes and --repeats must be at least 1")
+    if options.only == "costs" and options.drivers not in (None, ["Go"]):
+        parser.error("the costs are measured only with the driver in Go")
+    usable = [on for on in LANGUAGES if on != "Ray" or RAY_NODES in (options.nodes or [RAY_NODES])]
+    options.drivers = options.drivers or usable
+    if not set(options.drivers) <= set(usable):
+        parser.error(f"Ray runs only on {RAY_NODES} nodes")
+    report(options)
 
 
 if __name__ == "__main__":

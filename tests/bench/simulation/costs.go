@@ -61,7 +61,7 @@ func measureIdle(c *cluster, length time.Duration, out io.Writer) error {
 	each := func(d time.Duration, nodes int) float64 {
 		return d.Seconds() * 1e6 / u.elapsed.Seconds() / float64(max(1, nodes))
 	}
-	_, err = fmt.Fprintf(out, "| none: per node and second | %d | | | %.0f | %.0f | %.0f | | |\n", c.nodes,
+	_, err = fmt.Fprintf(out, "| idle, per node and second | %d | | | %.0f | %.0f | %.0f | | |\n", c.nodes,
 		each(u.owner.CPU, 1), each(u.executors.CPU, c.nodes), each(u.control.CPU, c.nodes+1))
 	return err
 }

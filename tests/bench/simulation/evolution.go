@@ -160,7 +160,7 @@ func (t tree) evolve(ctx context.Context, c *cluster, out io.Writer) error {
 	}
 	workers, r := t.aggregators*t.fanOut, request{Rollout: t.rollout}
 	if _, err := fmt.Fprintf(out, "\nEvolution Strategies: %d workers on %d nodes, below %d aggregators, with rollouts of %v\n\n"+
-		"| step | loss | seconds | CPU: all nodes, s | control plane, s | lock: driver's node, ms | busiest node, ms |\n|---|--:|--:|--:|--:|--:|--:|\n",
+		"| step | loss | seconds | CPU: all nodes, s | control plane, s | lock: driver's node, ms | busiest other node, ms |\n|---|--:|--:|--:|--:|--:|--:|\n",
 		workers, c.nodes, t.aggregators, t.rollout); err != nil {
 		return err
 	}

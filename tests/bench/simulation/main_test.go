@@ -29,3 +29,17 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 		}
 	}
 }
+
+func TestWrongArgumentsAreRefusedBeforeAnyMeasurement(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]string{
+		"-workers 0 -nodes 1 2": `unexpected argument "2"`,
+		"-workers 0 -nodes 1,x": `"x" is not a number`,
+		"-workers 16":           "which is 256",
+	} {
+		var out strings.Builder
+		if err := run(strings.Fields(args), &out); err == nil || !strings.Contains(err.Error(), want) || out.Len() > 0 {
+			t.Errorf("%s: got the error %v and the output %q", args, err, out.String())
+		}
+	}
+}
