@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from interrupts import inject_interrupt
 
 import mobula
 from mobula import _values
@@ -52,6 +53,14 @@ def test_the_threshold_is_restored_after_an_error(threshold: tuple[int, ...]) ->
     with pytest.raises(ZeroDivisionError):
         collector.deferred(lambda: 1 / 0)
     assert gc.get_threshold() == threshold
+
+
+def test_the_threshold_is_restored_after_an_interrupt_at_any_point(threshold: tuple[int, ...]) -> None:
+    number = 0
+    while where := inject_interrupt(lambda: collector.deferred(list), number):
+        assert gc.get_threshold() == threshold, where
+        number += 1
+    assert number > 0
 
 
 def test_settings_that_user_code_makes_during_decoding_stay(threshold: tuple[int, ...]) -> None:

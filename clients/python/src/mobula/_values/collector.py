@@ -41,7 +41,11 @@ def deferred(decode: Callable[[], T]) -> T:
         return decode()
     finally:
         _thread.deferring = False
-        _restore()
+        try:
+            _restore()
+        except BaseException:  # a signal handler has raised it
+            _restore()
+            raise
 
 
 def _restore() -> None:
