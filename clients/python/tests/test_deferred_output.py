@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from eventually import eventually
 from fake_node import SECONDS, Background, FakeNode
+from interrupts import inject_interrupt
 
 import mobula
 from mobula._wire import frames, hot, pure
@@ -88,6 +89,23 @@ def test_tasks_start_while_their_driver_holds_the_interpreter_lock(gate: Any) ->
     mobula.get(refs)
 
 
+@pytest.mark.usefixtures("node")
+def test_a_task_takes_its_cpus_back_while_it_holds_the_interpreter_lock(gate: Any, tmp_path: Path) -> None:
+    resumed = tmp_path / "resumed"
+
+    @mobula.remote(num_cpus=4)
+    def parent() -> bool:
+        child = mobula.remote(lambda: None).remote()
+        mobula.get(child)
+        ctypes.pythonapi.mkdir(bytes(resumed), 0o700)
+        return gate.wait()
+
+    ref = parent.remote()
+    eventually(lambda: resumed.exists() and not mobula.available_resources().get("CPU"))
+    gate.open()
+    assert mobula.get(ref)
+
+
 @pytest.fixture
 def fake() -> Iterator[tuple[FakeNode, Any]]:
     node = FakeNode()
@@ -118,6 +136,20 @@ def test_deferred_frames_are_written_when_a_full_socket_has_room_again(fake: tup
     payload = random.Random(0).randbytes(60_000)
     defer(session, payload, 0)
     assert node.receive()[1] == payload
+
+
+def test_deferred_frames_are_written_after_an_interrupted_flush(fake: tuple[FakeNode, Any]) -> None:
+    node, session = fake
+    node.client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)  # The write in C then leaves a rest to Python.
+    payload, number, where = random.Random(0).randbytes(60_000), 0, ""
+    while where is not None:
+        eventually(lambda: not session._armed)
+        defer(session, payload, 3600)
+        reader = Background(lambda: eventually(lambda: session.conn._tail) and node.receive())
+        where = inject_interrupt(session.flush, number)
+        assert reader.result() == (frames.PUT, payload), where
+        number += 1
+    assert number > 1
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -54,3 +54,13 @@ def test_an_outcome_does_not_wait_for_the_end_of_the_next_task(thread: str) -> N
     finally:
         node.close()
         s.close()
+
+
+def test_a_driver_starts_its_flusher_before_any_finalizer_needs_it() -> None:
+    node = FakeNode()
+    s = node.open()
+    try:
+        assert s._flusher.started and s._bell is s._flusher.bell
+    finally:
+        node.close()
+        s.close()

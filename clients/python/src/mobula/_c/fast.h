@@ -172,6 +172,8 @@ PyObject *done_frame(PyObject *module, PyObject *args);
 
 /* refs.c: returns the id of a ref, borrowed. Returns NULL, without raising, for anything else. */
 PyObject *id_of_ref(PyObject *object);
+/* Wakes the flusher, which sends the releases and the pending output. It does not raise, and no exception may be set. */
+void arm(Core *session);
 
 /* scalars.c: functions of the module. */
 PyObject *encode_scalar(PyObject *module, PyObject *value);

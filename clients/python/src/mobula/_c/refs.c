@@ -41,8 +41,7 @@ static int ref_init(PyObject *op, PyObject *args, PyObject *keywords)
     return 0;
 }
 
-/* Wakes the flusher, which sends what was released. At the end of the interpreter nothing has to be sent. */
-static void arm(Core *session)
+void arm(Core *session)
 {
     PyObject *bell = session->bell;
     if (bell != NULL && bell != Py_None) { /* no Python code runs, in which what a signal handler raises would be lost */

@@ -176,6 +176,18 @@ static int append_releases(Core *self)
     return status;
 }
 
+/* Writes the pending output, and may block. After an interrupt, the flusher writes the rest, which may include frames that were deferred. */
+static int write_all(Core *self)
+{
+    if (call((PyObject *)self, s__flush) == 0)
+        return 0;
+    PyObject *type, *value, *traceback;
+    PyErr_Fetch(&type, &value, &traceback);
+    arm(self);
+    PyErr_Restore(type, value, traceback);
+    return -1;
+}
+
 int flush(Core *self)
 {
     Py_ssize_t more = PyList_Size(self->released) + PyObject_Size(self->dropped) + PyObject_Size(self->unpinned);
@@ -190,7 +202,7 @@ int flush(Core *self)
             return -1;
     }
     int sent = PyErr_Occurred() ? -1 : send_now(pipe_of(self));
-    return sent == 0 ? call((PyObject *)self, s__flush) : sent < 0 ? -1 : 0;
+    return sent == 0 ? write_all(self) : sent < 0 ? -1 : 0;
 }
 
 static PyObject *core_flush(PyObject *op, PyObject *Py_UNUSED(none))
@@ -204,7 +216,7 @@ static PyObject *core_flush(PyObject *op, PyObject *Py_UNUSED(none))
 static int flush_by(Core *self, double due)
 {
     int deferred = send_later(pipe_of(self), (int64_t)(due * 1e9));
-    return deferred == 0 ? call((PyObject *)self, s__flush) : deferred < 0 ? -1 : 0;
+    return deferred == 0 ? write_all(self) : deferred < 0 ? -1 : 0;
 }
 
 static PyObject *core_flush_within(PyObject *op, PyObject *argument)
@@ -224,7 +236,7 @@ static int kick(Core *self)
     if (self->burst <= BURST_FREE)
         return flush(self);
     if (self->burst % BURST_EVERY == 0 || pipe_of(self)->out_bytes > OUT_MAX)
-        return call((PyObject *)self, s__flush);
+        return write_all(self);
     return flush_by(self, now + (PyObject_Size(self->inbox) > 0 ? DEFER_QUEUED_SECONDS : DEFER_SECONDS));
 }
 

@@ -146,14 +146,16 @@ class Connection(Objects):
         if self._armed:
             return
         self._armed = True
-        flusher = self._flusher
         # Otherwise there is nothing to send, and a new thread might never run.
-        if not flusher.started and self._ended is None and not sys.is_finalizing():
-            flusher.start()
-            self._bell = flusher.bell
-        flusher.ring()
+        if not self._flusher.started and self._ended is None and not sys.is_finalizing():
+            self._start_flusher()
+        self._flusher.ring()
 
     _arm = arm
+
+    def _start_flusher(self) -> None:
+        self._flusher.start()
+        self._bell = self._flusher.bell
 
     def pause(self) -> float:
         """Returns how many seconds the flusher waits for more work to accumulate."""

@@ -104,6 +104,8 @@ class Session(Connection):
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)
+        if self.role == session_pb2.ROLE_DRIVER:
+            self._start_flusher()  # If a ref's finalizer had to start it, a Ctrl-C in that time would be lost.
         if self.role == session_pb2.ROLE_WORKER and threading.current_thread() is threading.main_thread():
             signal.signal(signal.SIGURG, self._on_signal)
         with self._lock:

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 _TOGETHER = 512 << 10
 """The most bytes of inline results in one outcome, which is half of a frame."""
-_OUTCOME_SECONDS = 0.001
+_DEFER_SECONDS = 0.004
+"""How long a frame may wait for later frames when user code runs next."""
 
 
 class Work:
@@ -87,7 +88,7 @@ class Work:
                     return None
             else:
                 if block and connection.conn.out:  # the message has arrived after `_end` left the last outcome to this method
-                    connection.flush_within(_OUTCOME_SECONDS)
+                    connection.flush_within(_DEFER_SECONDS)
                 return message
             waiter = Waiter()
             with connection.lock:
@@ -239,7 +240,7 @@ class Work:
                 self._blocked[handle] = waiting
             elif not self._connection.closed:
                 self._connection.append(frame(frames.UNBLOCKED, tags.UNBLOCKED_HANDLE + varint(handle) if handle else b""))
-        self._connection.arm()
+        self._connection.flush_within(_DEFER_SECONDS)
 
     # --- frames -----------------------------------------------------------------------------------------------------------------
     def _on_template(self, payload: bytes) -> None:
