@@ -19,6 +19,7 @@ from fake_node import SECONDS, Background, FakeNode
 from interrupts import inject_interrupt
 
 import mobula
+from mobula._session import process
 from mobula._wire import frames, hot, pure
 
 pytestmark = pytest.mark.skipif(hot.Core is pure.Core, reason="only the extension writes without the interpreter lock")
@@ -104,6 +105,17 @@ def test_a_task_takes_its_cpus_back_while_it_holds_the_interpreter_lock(gate: An
     eventually(lambda: resumed.exists() and not mobula.available_resources().get("CPU"))
     gate.open()
     assert mobula.get(ref)
+
+
+@pytest.mark.usefixtures("node")
+def test_calls_of_an_async_actor_are_no_burst_if_they_come_one_at_a_time() -> None:
+    @mobula.remote
+    class Actor:
+        async def burst(self) -> int:
+            return process.session()._burst
+
+    actor = Actor.remote()
+    assert [mobula.get(actor.burst.remote()) for _ in range(5)][1:] == [0] * 4
 
 
 @pytest.fixture

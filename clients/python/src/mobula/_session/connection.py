@@ -122,6 +122,10 @@ class Connection(Objects):
         else:
             self.flush_within(self._gather_until - now)
 
+    def end_burst(self) -> None:
+        """Has the next frames written immediately. Results of calls that come one at a time gain nothing from being deferred."""
+        self._burst = 0
+
     def _flush(self) -> None:
         try:
             if not self._conn.flush():

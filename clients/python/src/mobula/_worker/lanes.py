@@ -275,6 +275,7 @@ class Loop:
         """Flushes once for all calls that finish in one iteration of the loop. Flushes immediately if no call is running."""
         if not self._running:
             self._flush()
+            self._worker.session.end_burst()
         elif not self._flushing:
             self._flushing = True
             self._loop.call_soon(self._flush)
