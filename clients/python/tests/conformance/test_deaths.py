@@ -270,8 +270,8 @@ def test_names_of_tasks_in_their_context():
 def once(how):
     if how == "exit":
         os._exit(1)
-    if how == "stay":
-        signals.pause()
+    while how == "stay":
+        signals.pause()  # It returns after any signal, such as the one with which the node takes back queued tasks.
     return how
 
 
