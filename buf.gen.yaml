@@ -19,7 +19,7 @@ plugins:
     opt:
       - paths=source_relative
       - require_unimplemented_servers=true
-  # Python, with an old protoc on purpose: code that 33 (6.33) generates runs on every runtime from 6.33.6 to 7, and newer code
+  # Python, with an old protoc on purpose: code that 25 (4.25) generates runs on every runtime from 4.25 to 7, and newer code
   # would shut out the older of them. tools/python-gen.sh takes it to clients/python/src/mobula/_gen.
   - protoc_builtin: python
     protoc_path: [tools/python/node_modules/.bin/protoc]

@@ -7,8 +7,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -142,7 +141,7 @@ class FailureGroup(_message.Message):
     last_unix_ns: int
     error: _value_pb2.ErrorValue
     node_id: bytes
-    def __init__(self, function: _Optional[str] = ..., error_type: _Optional[str] = ..., location: _Optional[str] = ..., from_argument: _Optional[bool] = ..., count: _Optional[int] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, function: _Optional[str] = ..., error_type: _Optional[str] = ..., location: _Optional[str] = ..., from_argument: bool = ..., count: _Optional[int] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class GetWaitingRequest(_message.Message):
     __slots__ = ("scope", "job_id", "autoscaler_only")
@@ -152,7 +151,7 @@ class GetWaitingRequest(_message.Message):
     scope: _state_pb2.Scope
     job_id: bytes
     autoscaler_only: bool
-    def __init__(self, scope: _Optional[_Union[_state_pb2.Scope, str]] = ..., job_id: _Optional[bytes] = ..., autoscaler_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, scope: _Optional[_Union[_state_pb2.Scope, str]] = ..., job_id: _Optional[bytes] = ..., autoscaler_only: bool = ...) -> None: ...
 
 class GetWaitingResponse(_message.Message):
     __slots__ = ("groups", "tasks_omitted", "demands", "deadlocks", "unix_ns", "coverage", "autoscaler")
@@ -239,7 +238,7 @@ class Demand(_message.Message):
     node_id: bytes
     strategy: _session_pb2.PlacementGroupStrategy
     bundles: _containers.RepeatedCompositeFieldContainer[Demand]
-    def __init__(self, resources: _Optional[_Mapping[str, int]] = ..., count: _Optional[int] = ..., since_unix_ns: _Optional[int] = ..., infeasible: _Optional[bool] = ..., constraint: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., node_id: _Optional[bytes] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., bundles: _Optional[_Iterable[_Union[Demand, _Mapping]]] = ...) -> None: ...
+    def __init__(self, resources: _Optional[_Mapping[str, int]] = ..., count: _Optional[int] = ..., since_unix_ns: _Optional[int] = ..., infeasible: bool = ..., constraint: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., node_id: _Optional[bytes] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., bundles: _Optional[_Iterable[_Union[Demand, _Mapping]]] = ...) -> None: ...
 
 class AutoscalerStatus(_message.Message):
     __slots__ = ("id", "provider", "state", "updated_unix_ns", "groups", "demands", "problems", "actions")
@@ -312,7 +311,7 @@ class DemandOutlook(_message.Message):
     resources: _containers.ScalarMap[str, int]
     placement_group: bool
     requested: bool
-    def __init__(self, demand: _Optional[str] = ..., outlook: _Optional[str] = ..., blocked: _Optional[bool] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group: _Optional[bool] = ..., requested: _Optional[bool] = ...) -> None: ...
+    def __init__(self, demand: _Optional[str] = ..., outlook: _Optional[str] = ..., blocked: bool = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group: bool = ..., requested: bool = ...) -> None: ...
 
 class AutoscalerAction(_message.Message):
     __slots__ = ("unix_ns", "text")
@@ -422,7 +421,7 @@ class TaskSpan(_message.Message):
     function: str
     task_id: bytes
     running: bool
-    def __init__(self, begun_unix_ns: _Optional[int] = ..., length_ns: _Optional[int] = ..., busy_ns: _Optional[int] = ..., count: _Optional[int] = ..., failed: _Optional[int] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., running: _Optional[bool] = ...) -> None: ...
+    def __init__(self, begun_unix_ns: _Optional[int] = ..., length_ns: _Optional[int] = ..., busy_ns: _Optional[int] = ..., count: _Optional[int] = ..., failed: _Optional[int] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., running: bool = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
     __slots__ = ("scope", "task_id")
@@ -452,7 +451,7 @@ class GetTaskResponse(_message.Message):
     consumers_omitted: int
     forwarded: bool
     coverage: _state_pb2.Coverage
-    def __init__(self, task: _Optional[_Union[_state_pb2.TaskInfo, _Mapping]] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., failed_attempts: _Optional[_Iterable[_Union[TaskAttempt, _Mapping]]] = ..., inputs: _Optional[_Iterable[_Union[TaskArgument, _Mapping]]] = ..., inputs_omitted: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[TaskArgument, _Mapping]]] = ..., consumers_omitted: _Optional[int] = ..., forwarded: _Optional[bool] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
+    def __init__(self, task: _Optional[_Union[_state_pb2.TaskInfo, _Mapping]] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., failed_attempts: _Optional[_Iterable[_Union[TaskAttempt, _Mapping]]] = ..., inputs: _Optional[_Iterable[_Union[TaskArgument, _Mapping]]] = ..., inputs_omitted: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[TaskArgument, _Mapping]]] = ..., consumers_omitted: _Optional[int] = ..., forwarded: bool = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class TaskAttempt(_message.Message):
     __slots__ = ("node_id", "worker_id", "pid", "begun_unix_ns", "ended_unix_ns", "error")
@@ -482,7 +481,7 @@ class TaskArgument(_message.Message):
     function: str
     size_bytes: int
     pending: bool
-    def __init__(self, object_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., function: _Optional[str] = ..., size_bytes: _Optional[int] = ..., pending: _Optional[bool] = ...) -> None: ...
+    def __init__(self, object_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., function: _Optional[str] = ..., size_bytes: _Optional[int] = ..., pending: bool = ...) -> None: ...
 
 class GetUsageRequest(_message.Message):
     __slots__ = ("scope", "by_minute", "after_unix_ns", "workers")
@@ -494,7 +493,7 @@ class GetUsageRequest(_message.Message):
     by_minute: bool
     after_unix_ns: int
     workers: bool
-    def __init__(self, scope: _Optional[_Union[_state_pb2.Scope, str]] = ..., by_minute: _Optional[bool] = ..., after_unix_ns: _Optional[int] = ..., workers: _Optional[bool] = ...) -> None: ...
+    def __init__(self, scope: _Optional[_Union[_state_pb2.Scope, str]] = ..., by_minute: bool = ..., after_unix_ns: _Optional[int] = ..., workers: bool = ...) -> None: ...
 
 class GetUsageResponse(_message.Message):
     __slots__ = ("nodes", "coverage")

@@ -5,8 +5,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -193,7 +192,7 @@ class Cause(_message.Message):
     message: str
     node: NodeRef
     exit_status_unknown: bool
-    def __init__(self, kind: _Optional[_Union[CauseKind, str]] = ..., message: _Optional[str] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., exit_status_unknown: _Optional[bool] = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[CauseKind, str]] = ..., message: _Optional[str] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., exit_status_unknown: bool = ...) -> None: ...
 
 class Quantity(_message.Message):
     __slots__ = ("name", "units")
@@ -308,7 +307,7 @@ class ActorRecord(_message.Message):
     cause: Cause
     home: NodeRef
     spared: int
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: _Optional[bool] = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., **kwargs) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., **kwargs) -> None: ...
 
 class NameRecord(_message.Message):
     __slots__ = ("namespace", "name", "actor_id", "actor")
@@ -527,7 +526,7 @@ class CreateActor(_message.Message):
     node: NodeRef
     spec: bytes
     get_if_exists: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: _Optional[bool] = ..., max_restarts: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., spec: _Optional[bytes] = ..., get_if_exists: _Optional[bool] = ..., **kwargs) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., spec: _Optional[bytes] = ..., get_if_exists: bool = ..., **kwargs) -> None: ...
 
 class MarkActorAlive(_message.Message):
     __slots__ = ("actor_id", "incarnation", "node", "worker_id", "pid")
@@ -553,7 +552,7 @@ class MarkActorDead(_message.Message):
     incarnation: int
     cause: Cause
     no_restart: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., no_restart: _Optional[bool] = ...) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., no_restart: bool = ...) -> None: ...
 
 class EndActor(_message.Message):
     __slots__ = ("actor_id", "no_restart", "reason")
@@ -563,7 +562,7 @@ class EndActor(_message.Message):
     actor_id: bytes
     no_restart: bool
     reason: str
-    def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: bool = ..., reason: _Optional[str] = ...) -> None: ...
 
 class PutFunctions(_message.Message):
     __slots__ = ("functions",)
@@ -593,7 +592,7 @@ class PutKey(_message.Message):
     condition: PutKey.Condition
     version: int
     use_reserve: bool
-    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., condition: _Optional[_Union[PutKey.Condition, str]] = ..., version: _Optional[int] = ..., use_reserve: _Optional[bool] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., condition: _Optional[_Union[PutKey.Condition, str]] = ..., version: _Optional[int] = ..., use_reserve: bool = ...) -> None: ...
 
 class DeleteKey(_message.Message):
     __slots__ = ("namespace", "key", "version")
@@ -616,7 +615,7 @@ class InheritActor(_message.Message):
     node: NodeRef
     job_id: bytes
     spare_shutdown: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., job_id: _Optional[bytes] = ..., spare_shutdown: _Optional[bool] = ..., **kwargs) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., job_id: _Optional[bytes] = ..., spare_shutdown: bool = ..., **kwargs) -> None: ...
 
 class PutLineage(_message.Message):
     __slots__ = ("records",)
@@ -700,7 +699,7 @@ class ShardRecord(_message.Message):
     SERVING_FIELD_NUMBER: _ClassVar[int]
     founders: _containers.RepeatedScalarFieldContainer[str]
     serving: bool
-    def __init__(self, founders: _Optional[_Iterable[str]] = ..., serving: _Optional[bool] = ...) -> None: ...
+    def __init__(self, founders: _Optional[_Iterable[str]] = ..., serving: bool = ...) -> None: ...
 
 class SetLayout(_message.Message):
     __slots__ = ("layout",)
@@ -714,7 +713,7 @@ class Split(_message.Message):
     ADOPTED_FIELD_NUMBER: _ClassVar[int]
     child: int
     adopted: bool
-    def __init__(self, child: _Optional[int] = ..., adopted: _Optional[bool] = ...) -> None: ...
+    def __init__(self, child: _Optional[int] = ..., adopted: bool = ...) -> None: ...
 
 class Adopt(_message.Message):
     __slots__ = ("attempt", "part", "records")
@@ -736,7 +735,7 @@ class Mirror(_message.Message):
     records: _containers.RepeatedCompositeFieldContainer[Record]
     partial: bool
     limits: StateLimits
-    def __init__(self, revision: _Optional[int] = ..., records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., partial: _Optional[bool] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ...) -> None: ...
+    def __init__(self, revision: _Optional[int] = ..., records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., partial: bool = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ...) -> None: ...
 
 class CommandResult(_message.Message):
     __slots__ = ("code", "message", "revision", "epoch", "actor_id", "existed", "version", "incarnation", "spared")
@@ -758,7 +757,7 @@ class CommandResult(_message.Message):
     version: int
     incarnation: int
     spared: int
-    def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: _Optional[bool] = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ...) -> None: ...
+    def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: bool = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ...) -> None: ...
 
 class Batch(_message.Message):
     __slots__ = ("client_id", "acked", "commands")
@@ -940,7 +939,7 @@ class ListRecordsRequest(_message.Message):
     live_only: bool
     job_id: bytes
     keys_only: bool
-    def __init__(self, consistency: _Optional[_Union[Consistency, str]] = ..., prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[bytes] = ..., live_only: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., keys_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, consistency: _Optional[_Union[Consistency, str]] = ..., prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[bytes] = ..., live_only: bool = ..., job_id: _Optional[bytes] = ..., keys_only: bool = ...) -> None: ...
 
 class ListRecordsResponse(_message.Message):
     __slots__ = ("records", "next_page_token", "revision")
@@ -962,7 +961,7 @@ class WatchRecordsRequest(_message.Message):
     after_revision: int
     include_existing: bool
     shard: int
-    def __init__(self, prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., after_revision: _Optional[int] = ..., include_existing: _Optional[bool] = ..., shard: _Optional[int] = ...) -> None: ...
+    def __init__(self, prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., after_revision: _Optional[int] = ..., include_existing: bool = ..., shard: _Optional[int] = ...) -> None: ...
 
 class WatchRecordsResponse(_message.Message):
     __slots__ = ("events", "revision", "synced", "cut")
@@ -974,7 +973,7 @@ class WatchRecordsResponse(_message.Message):
     revision: int
     synced: bool
     cut: bool
-    def __init__(self, events: _Optional[_Iterable[_Union[RecordEvent, _Mapping]]] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ..., cut: _Optional[bool] = ...) -> None: ...
+    def __init__(self, events: _Optional[_Iterable[_Union[RecordEvent, _Mapping]]] = ..., revision: _Optional[int] = ..., synced: bool = ..., cut: bool = ...) -> None: ...
 
 class RecordEvent(_message.Message):
     __slots__ = ("type", "key", "record", "revision")
@@ -1006,7 +1005,7 @@ class GetShardRequest(_message.Message):
     SHARD_FIELD_NUMBER: _ClassVar[int]
     with_hash: bool
     shard: int
-    def __init__(self, with_hash: _Optional[bool] = ..., shard: _Optional[int] = ...) -> None: ...
+    def __init__(self, with_hash: bool = ..., shard: _Optional[int] = ...) -> None: ...
 
 class GetShardResponse(_message.Message):
     __slots__ = ("shard", "slots", "revision", "applied_index", "term", "leader", "hash", "limits", "records")
@@ -1028,7 +1027,7 @@ class GetShardResponse(_message.Message):
     hash: bytes
     limits: StateLimits
     records: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[bool] = ..., hash: _Optional[bytes] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., records: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., leader: bool = ..., hash: _Optional[bytes] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., records: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BeatRequest(_message.Message):
     __slots__ = ("ref", "free", "queued")
@@ -1110,7 +1109,7 @@ class PlaceBundlesResponse(_message.Message):
     rooms: _containers.RepeatedCompositeFieldContainer[Room]
     never: bool
     reason: str
-    def __init__(self, rooms: _Optional[_Iterable[_Union[Room, _Mapping]]] = ..., never: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, rooms: _Optional[_Iterable[_Union[Room, _Mapping]]] = ..., never: bool = ..., reason: _Optional[str] = ...) -> None: ...
 
 class GetLoadsRequest(_message.Message):
     __slots__ = ()

@@ -3,8 +3,7 @@ from mobula._gen import state_pb2 as _state_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -34,7 +33,7 @@ class SearchLogsRequest(_message.Message):
     tail: bool
     cursor: bytes
     local: bool
-    def __init__(self, text: _Optional[str] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., actor_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., stream: _Optional[_Union[_state_pb2.LogStream, str]] = ..., limit: _Optional[int] = ..., tail: _Optional[bool] = ..., cursor: _Optional[bytes] = ..., local: _Optional[bool] = ...) -> None: ...
+    def __init__(self, text: _Optional[str] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., actor_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., stream: _Optional[_Union[_state_pb2.LogStream, str]] = ..., limit: _Optional[int] = ..., tail: bool = ..., cursor: _Optional[bytes] = ..., local: bool = ...) -> None: ...
 
 class LogLine(_message.Message):
     __slots__ = ("unix_ns", "text", "stream", "node_id", "job_id", "worker_id", "pid", "task_id", "function")
@@ -68,7 +67,7 @@ class SearchLogsResponse(_message.Message):
     cursor: bytes
     more: bool
     coverage: _state_pb2.Coverage
-    def __init__(self, lines: _Optional[_Iterable[_Union[LogLine, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., more: _Optional[bool] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
+    def __init__(self, lines: _Optional[_Iterable[_Union[LogLine, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., more: bool = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class SummarizeMemoryRequest(_message.Message):
     __slots__ = ("job_id", "limit", "local")
@@ -78,7 +77,7 @@ class SummarizeMemoryRequest(_message.Message):
     job_id: bytes
     limit: int
     local: bool
-    def __init__(self, job_id: _Optional[bytes] = ..., limit: _Optional[int] = ..., local: _Optional[bool] = ...) -> None: ...
+    def __init__(self, job_id: _Optional[bytes] = ..., limit: _Optional[int] = ..., local: bool = ...) -> None: ...
 
 class MemoryGroup(_message.Message):
     __slots__ = ("job_id", "call_site", "function", "holder", "node_id", "pid", "worker_id", "objects", "size_bytes", "stored_bytes", "disk_bytes", "pinned_bytes")
@@ -120,7 +119,7 @@ class SummarizeMemoryResponse(_message.Message):
     holders: _containers.RepeatedCompositeFieldContainer[MemoryGroup]
     truncated: bool
     coverage: _state_pb2.Coverage
-    def __init__(self, total: _Optional[_Union[MemoryGroup, _Mapping]] = ..., call_sites: _Optional[_Iterable[_Union[MemoryGroup, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[MemoryGroup, _Mapping]]] = ..., truncated: _Optional[bool] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
+    def __init__(self, total: _Optional[_Union[MemoryGroup, _Mapping]] = ..., call_sites: _Optional[_Iterable[_Union[MemoryGroup, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[MemoryGroup, _Mapping]]] = ..., truncated: bool = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class SampleStacksRequest(_message.Message):
     __slots__ = ("worker_id", "task_id", "actor_id", "job_id", "function", "node_id", "duration_ms", "local")
@@ -140,7 +139,7 @@ class SampleStacksRequest(_message.Message):
     node_id: bytes
     duration_ms: int
     local: bool
-    def __init__(self, worker_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., node_id: _Optional[bytes] = ..., duration_ms: _Optional[int] = ..., local: _Optional[bool] = ...) -> None: ...
+    def __init__(self, worker_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., node_id: _Optional[bytes] = ..., duration_ms: _Optional[int] = ..., local: bool = ...) -> None: ...
 
 class Stack(_message.Message):
     __slots__ = ("frames", "wall_ns", "thread", "task_id", "function")
@@ -182,7 +181,7 @@ class SampleStacksResponse(_message.Message):
     profile: _containers.RepeatedCompositeFieldContainer[Stack]
     truncated: bool
     coverage: _state_pb2.Coverage
-    def __init__(self, workers: _Optional[_Iterable[_Union[SampledWorker, _Mapping]]] = ..., profile: _Optional[_Iterable[_Union[Stack, _Mapping]]] = ..., truncated: _Optional[bool] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
+    def __init__(self, workers: _Optional[_Iterable[_Union[SampledWorker, _Mapping]]] = ..., profile: _Optional[_Iterable[_Union[Stack, _Mapping]]] = ..., truncated: bool = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class ListLibrariesRequest(_message.Message):
     __slots__ = ("job_id", "local")
@@ -190,7 +189,7 @@ class ListLibrariesRequest(_message.Message):
     LOCAL_FIELD_NUMBER: _ClassVar[int]
     job_id: bytes
     local: bool
-    def __init__(self, job_id: _Optional[bytes] = ..., local: _Optional[bool] = ...) -> None: ...
+    def __init__(self, job_id: _Optional[bytes] = ..., local: bool = ...) -> None: ...
 
 class LibraryStatus(_message.Message):
     __slots__ = ("library", "key", "json", "job_id", "updated_unix_ns", "live")
@@ -206,7 +205,7 @@ class LibraryStatus(_message.Message):
     job_id: bytes
     updated_unix_ns: int
     live: bool
-    def __init__(self, library: _Optional[str] = ..., key: _Optional[str] = ..., json: _Optional[str] = ..., job_id: _Optional[bytes] = ..., updated_unix_ns: _Optional[int] = ..., live: _Optional[bool] = ...) -> None: ...
+    def __init__(self, library: _Optional[str] = ..., key: _Optional[str] = ..., json: _Optional[str] = ..., job_id: _Optional[bytes] = ..., updated_unix_ns: _Optional[int] = ..., live: bool = ...) -> None: ...
 
 class ListLibrariesResponse(_message.Message):
     __slots__ = ("statuses", "coverage")
@@ -232,7 +231,7 @@ class StopRequest(_message.Message):
     allow_restart: bool
     requester: str
     local: bool
-    def __init__(self, job_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., force: _Optional[bool] = ..., allow_restart: _Optional[bool] = ..., requester: _Optional[str] = ..., local: _Optional[bool] = ...) -> None: ...
+    def __init__(self, job_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., force: bool = ..., allow_restart: bool = ..., requester: _Optional[str] = ..., local: bool = ...) -> None: ...
 
 class StopResponse(_message.Message):
     __slots__ = ("name",)

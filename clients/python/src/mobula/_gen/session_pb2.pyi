@@ -5,8 +5,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -209,7 +208,7 @@ class Hello(_message.Message):
     link_id: bytes
     closed_link_ids: bytes
     uses_permits: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: _Optional[bool] = ..., locates: _Optional[bool] = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: _Optional[bool] = ...) -> None: ...
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -267,7 +266,7 @@ class Welcome(_message.Message):
     cluster_id: bytes
     locates: bool
     fences: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: _Optional[bool] = ..., fences: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -283,7 +282,7 @@ class Goodbye(_message.Message):
     reason: str
     error: _value_pb2.ErrorValue
     exit_status_unknown: bool
-    def __init__(self, reason: _Optional[str] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., exit_status_unknown: _Optional[bool] = ...) -> None: ...
+    def __init__(self, reason: _Optional[str] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., exit_status_unknown: bool = ...) -> None: ...
 
 class CallSite(_message.Message):
     __slots__ = ("id", "location")
@@ -343,7 +342,7 @@ class Hold(_message.Message):
     PIN_FIELD_NUMBER: _ClassVar[int]
     object_ids: bytes
     pin: bool
-    def __init__(self, object_ids: _Optional[bytes] = ..., pin: _Optional[bool] = ...) -> None: ...
+    def __init__(self, object_ids: _Optional[bytes] = ..., pin: bool = ...) -> None: ...
 
 class Release(_message.Message):
     __slots__ = ("object_ids",)
@@ -357,7 +356,7 @@ class Get(_message.Message):
     READY_ONLY_FIELD_NUMBER: _ClassVar[int]
     object_ids: bytes
     ready_only: bool
-    def __init__(self, object_ids: _Optional[bytes] = ..., ready_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, object_ids: _Optional[bytes] = ..., ready_only: bool = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ("object_id", "force", "recursive")
@@ -367,7 +366,7 @@ class Cancel(_message.Message):
     object_id: bytes
     force: bool
     recursive: bool
-    def __init__(self, object_id: _Optional[bytes] = ..., force: _Optional[bool] = ..., recursive: _Optional[bool] = ...) -> None: ...
+    def __init__(self, object_id: _Optional[bytes] = ..., force: bool = ..., recursive: bool = ...) -> None: ...
 
 class KillActor(_message.Message):
     __slots__ = ("actor_id", "no_restart")
@@ -375,7 +374,7 @@ class KillActor(_message.Message):
     NO_RESTART_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     no_restart: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: _Optional[bool] = ...) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: bool = ...) -> None: ...
 
 class Credit(_message.Message):
     __slots__ = ("acked", "bytes", "count", "item_bytes")
@@ -407,7 +406,7 @@ class Vacancy(_message.Message):
     concurrent: int
     overdue: bool
     recall: bool
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: _Optional[bool] = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: _Optional[bool] = ..., recall: _Optional[bool] = ...) -> None: ...
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ...) -> None: ...
 
 class Location(_message.Message):
     __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value")
@@ -447,7 +446,7 @@ class Location(_message.Message):
     avoid: bytes
     receiving: bool
     value: bytes
-    def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: _Optional[bool] = ..., value: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Result(_message.Message):
     __slots__ = ("sequence", "index", "object_id", "value", "size")
@@ -541,7 +540,7 @@ class OfferCode(_message.Message):
     DIRECTORY_FIELD_NUMBER: _ClassVar[int]
     path: str
     directory: bool
-    def __init__(self, path: _Optional[str] = ..., directory: _Optional[bool] = ...) -> None: ...
+    def __init__(self, path: _Optional[str] = ..., directory: bool = ...) -> None: ...
 
 class StateCall(_message.Message):
     __slots__ = ("method", "request")
@@ -563,7 +562,7 @@ class CreatePlacementGroup(_message.Message):
     strategy: PlacementGroupStrategy
     name: str
     detached: bool
-    def __init__(self, placement_group_id: _Optional[bytes] = ..., bundles: _Optional[_Iterable[_Union[Bundle, _Mapping]]] = ..., strategy: _Optional[_Union[PlacementGroupStrategy, str]] = ..., name: _Optional[str] = ..., detached: _Optional[bool] = ...) -> None: ...
+    def __init__(self, placement_group_id: _Optional[bytes] = ..., bundles: _Optional[_Iterable[_Union[Bundle, _Mapping]]] = ..., strategy: _Optional[_Union[PlacementGroupStrategy, str]] = ..., name: _Optional[str] = ..., detached: bool = ...) -> None: ...
 
 class Bundle(_message.Message):
     __slots__ = ("resources",)
@@ -624,7 +623,7 @@ class ListNamedActors(_message.Message):
     __slots__ = ("all_namespaces",)
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     all_namespaces: bool
-    def __init__(self, all_namespaces: _Optional[bool] = ...) -> None: ...
+    def __init__(self, all_namespaces: bool = ...) -> None: ...
 
 class NamedActor(_message.Message):
     __slots__ = ("name", "namespace")
@@ -759,7 +758,7 @@ class Segment(_message.Message):
     size: int
     file: bool
     node_fd: int
-    def __init__(self, segment: _Optional[int] = ..., size: _Optional[int] = ..., file: _Optional[bool] = ..., node_fd: _Optional[int] = ...) -> None: ...
+    def __init__(self, segment: _Optional[int] = ..., size: _Optional[int] = ..., file: bool = ..., node_fd: _Optional[int] = ...) -> None: ...
 
 class GrantRequest(_message.Message):
     __slots__ = ("id", "bytes", "call_site", "timeout_ns", "withdraw", "by_node")
@@ -775,7 +774,7 @@ class GrantRequest(_message.Message):
     timeout_ns: int
     withdraw: bool
     by_node: bool
-    def __init__(self, id: _Optional[int] = ..., bytes: _Optional[int] = ..., call_site: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., withdraw: _Optional[bool] = ..., by_node: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., bytes: _Optional[int] = ..., call_site: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., withdraw: bool = ..., by_node: bool = ...) -> None: ...
 
 class Grant(_message.Message):
     __slots__ = ("id", "bytes", "segment", "error", "node_fd")
@@ -797,7 +796,7 @@ class Freed(_message.Message):
     GIVE_BACK_FIELD_NUMBER: _ClassVar[int]
     blocks: _containers.RepeatedCompositeFieldContainer[_value_pb2.Block]
     give_back: bool
-    def __init__(self, blocks: _Optional[_Iterable[_Union[_value_pb2.Block, _Mapping]]] = ..., give_back: _Optional[bool] = ...) -> None: ...
+    def __init__(self, blocks: _Optional[_Iterable[_Union[_value_pb2.Block, _Mapping]]] = ..., give_back: bool = ...) -> None: ...
 
 class Unpin(_message.Message):
     __slots__ = ("object_ids",)
@@ -864,7 +863,7 @@ class Execute(_message.Message):
     queued_ns: int
     checkpoint: _task_pb2.ResolvedArg
     needs_permit: bool
-    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: _Optional[bool] = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: _Optional[bool] = ...) -> None: ...
+    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: bool = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: bool = ...) -> None: ...
 
 class Checkpoint(_message.Message):
     __slots__ = ("actor_id", "object_id", "value")
@@ -892,7 +891,7 @@ class Done(_message.Message):
     exit_actor: bool
     error_names: _containers.RepeatedScalarFieldContainer[str]
     exit_worker: bool
-    def __init__(self, handle: _Optional[int] = ..., results: _Optional[_Iterable[bytes]] = ..., failed: _Optional[bool] = ..., run_ns: _Optional[int] = ..., exit_actor: _Optional[bool] = ..., error_names: _Optional[_Iterable[str]] = ..., exit_worker: _Optional[bool] = ...) -> None: ...
+    def __init__(self, handle: _Optional[int] = ..., results: _Optional[_Iterable[bytes]] = ..., failed: bool = ..., run_ns: _Optional[int] = ..., exit_actor: bool = ..., error_names: _Optional[_Iterable[str]] = ..., exit_worker: bool = ...) -> None: ...
 
 class Yield(_message.Message):
     __slots__ = ("handle", "index", "value")
@@ -926,7 +925,7 @@ class Blocked(_message.Message):
     awaited: _containers.RepeatedCompositeFieldContainer[Awaited]
     asked: Awaited
     room: bool
-    def __init__(self, handle: _Optional[int] = ..., returned: _Optional[_Iterable[int]] = ..., awaited: _Optional[_Iterable[_Union[Awaited, _Mapping]]] = ..., asked: _Optional[_Union[Awaited, _Mapping]] = ..., room: _Optional[bool] = ...) -> None: ...
+    def __init__(self, handle: _Optional[int] = ..., returned: _Optional[_Iterable[int]] = ..., awaited: _Optional[_Iterable[_Union[Awaited, _Mapping]]] = ..., asked: _Optional[_Union[Awaited, _Mapping]] = ..., room: bool = ...) -> None: ...
 
 class Awaited(_message.Message):
     __slots__ = ("object_ids", "need")

@@ -7,8 +7,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -239,7 +238,7 @@ class NodeInfo(_message.Message):
     busy: bool
     drivers: int
     attempts: int
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: _Optional[bool] = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ...) -> None: ...
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ...) -> None: ...
 
 class TaskCounts(_message.Message):
     __slots__ = ("waiting", "queued", "running")
@@ -367,7 +366,7 @@ class TaskInfo(_message.Message):
     args_ready_unix_ns: int
     node_id: bytes
     infeasible: bool
-    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: bool = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids", "newest_first", "actor_id", "parent_task_id", "node_id", "worker_id", "submitted_after_unix_ns")
@@ -399,7 +398,7 @@ class ListTasksRequest(_message.Message):
     node_id: bytes
     worker_id: bytes
     submitted_after_unix_ns: int
-    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., task_ids: _Optional[_Iterable[bytes]] = ..., newest_first: _Optional[bool] = ..., actor_id: _Optional[bytes] = ..., parent_task_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., submitted_after_unix_ns: _Optional[int] = ...) -> None: ...
+    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., task_ids: _Optional[_Iterable[bytes]] = ..., newest_first: bool = ..., actor_id: _Optional[bytes] = ..., parent_task_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., submitted_after_unix_ns: _Optional[int] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("tasks", "total", "next_page_token", "coverage", "knows_all_filters")
@@ -413,7 +412,7 @@ class ListTasksResponse(_message.Message):
     next_page_token: bytes
     coverage: Coverage
     knows_all_filters: bool
-    def __init__(self, tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., knows_all_filters: _Optional[bool] = ...) -> None: ...
+    def __init__(self, tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., knows_all_filters: bool = ...) -> None: ...
 
 class SummarizeTasksRequest(_message.Message):
     __slots__ = ("scope",)
@@ -496,7 +495,7 @@ class ListActorsRequest(_message.Message):
     scope: Scope
     actor_ids: _containers.RepeatedScalarFieldContainer[bytes]
     newest_first: bool
-    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.ActorStatus, str]] = ..., job_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., actor_ids: _Optional[_Iterable[bytes]] = ..., newest_first: _Optional[bool] = ..., **kwargs) -> None: ...
+    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.ActorStatus, str]] = ..., job_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., actor_ids: _Optional[_Iterable[bytes]] = ..., newest_first: bool = ..., **kwargs) -> None: ...
 
 class ListActorsResponse(_message.Message):
     __slots__ = ("actors", "total", "next_page_token", "coverage")
@@ -520,7 +519,7 @@ class ObjectHolder(_message.Message):
     worker: bool
     holds: int
     node_id: bytes
-    def __init__(self, pid: _Optional[int] = ..., worker: _Optional[bool] = ..., holds: _Optional[int] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, pid: _Optional[int] = ..., worker: bool = ..., holds: _Optional[int] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class ObjectInfo(_message.Message):
     __slots__ = ("object_id", "job_id", "state", "size_bytes", "stored", "pins", "holders", "internal_holds", "call_site", "function", "on_disk", "node_id", "copy_node_ids")
@@ -550,7 +549,7 @@ class ObjectInfo(_message.Message):
     on_disk: bool
     node_id: bytes
     copy_node_ids: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, object_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., state: _Optional[_Union[ObjectState, str]] = ..., size_bytes: _Optional[int] = ..., stored: _Optional[bool] = ..., pins: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[ObjectHolder, _Mapping]]] = ..., internal_holds: _Optional[int] = ..., call_site: _Optional[str] = ..., function: _Optional[str] = ..., on_disk: _Optional[bool] = ..., node_id: _Optional[bytes] = ..., copy_node_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, object_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., state: _Optional[_Union[ObjectState, str]] = ..., size_bytes: _Optional[int] = ..., stored: bool = ..., pins: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[ObjectHolder, _Mapping]]] = ..., internal_holds: _Optional[int] = ..., call_site: _Optional[str] = ..., function: _Optional[str] = ..., on_disk: bool = ..., node_id: _Optional[bytes] = ..., copy_node_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ListObjectsRequest(_message.Message):
     __slots__ = ("limit", "state", "job_id", "min_size_bytes", "object_id", "page_token", "scope", "copies")
@@ -570,7 +569,7 @@ class ListObjectsRequest(_message.Message):
     page_token: bytes
     scope: Scope
     copies: bool
-    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[ObjectState, str]] = ..., job_id: _Optional[bytes] = ..., min_size_bytes: _Optional[int] = ..., object_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., copies: _Optional[bool] = ...) -> None: ...
+    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[ObjectState, str]] = ..., job_id: _Optional[bytes] = ..., min_size_bytes: _Optional[int] = ..., object_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., copies: bool = ...) -> None: ...
 
 class ListObjectsResponse(_message.Message):
     __slots__ = ("objects", "total", "next_page_token", "coverage")
@@ -594,7 +593,7 @@ class ListNodesRequest(_message.Message):
     page_token: bytes
     scope: Scope
     without_clocks: bool
-    def __init__(self, limit: _Optional[int] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., without_clocks: _Optional[bool] = ...) -> None: ...
+    def __init__(self, limit: _Optional[int] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., without_clocks: bool = ...) -> None: ...
 
 class ListNodesResponse(_message.Message):
     __slots__ = ("nodes", "total", "next_page_token", "coverage")
@@ -714,7 +713,7 @@ class PlacementGroupRow(_message.Message):
     job_id: bytes
     detached: bool
     namespace: str
-    def __init__(self, info: _Optional[_Union[_session_pb2.PlacementGroupInfo, _Mapping]] = ..., job_id: _Optional[bytes] = ..., detached: _Optional[bool] = ..., namespace: _Optional[str] = ...) -> None: ...
+    def __init__(self, info: _Optional[_Union[_session_pb2.PlacementGroupInfo, _Mapping]] = ..., job_id: _Optional[bytes] = ..., detached: bool = ..., namespace: _Optional[str] = ...) -> None: ...
 
 class ListPlacementGroupsRequest(_message.Message):
     __slots__ = ("limit", "state", "job_id", "page_token", "scope", "placement_group_id")
@@ -814,7 +813,7 @@ class ListEventsRequest(_message.Message):
     after_unix_ns: int
     job_id: bytes
     problems_only: bool
-    def __init__(self, limit: _Optional[int] = ..., scope: _Optional[_Union[Scope, str]] = ..., after_unix_ns: _Optional[int] = ..., job_id: _Optional[bytes] = ..., problems_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, limit: _Optional[int] = ..., scope: _Optional[_Union[Scope, str]] = ..., after_unix_ns: _Optional[int] = ..., job_id: _Optional[bytes] = ..., problems_only: bool = ...) -> None: ...
 
 class ListEventsResponse(_message.Message):
     __slots__ = ("events", "total", "coverage")
@@ -840,7 +839,7 @@ class LogFile(_message.Message):
     live: bool
     kind: str
     node_id: bytes
-    def __init__(self, name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., modified_unix_ns: _Optional[int] = ..., live: _Optional[bool] = ..., kind: _Optional[str] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., modified_unix_ns: _Optional[int] = ..., live: bool = ..., kind: _Optional[str] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class ListLogsRequest(_message.Message):
     __slots__ = ("glob", "scope", "node_id")
@@ -884,7 +883,7 @@ class ReadLogRequest(_message.Message):
     inside: bool
     scope: Scope
     node_id: bytes
-    def __init__(self, name: _Optional[str] = ..., worker_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., stream: _Optional[_Union[LogStream, str]] = ..., tail: _Optional[int] = ..., offset: _Optional[int] = ..., inside: _Optional[bool] = ..., scope: _Optional[_Union[Scope, str]] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., worker_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., task_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., stream: _Optional[_Union[LogStream, str]] = ..., tail: _Optional[int] = ..., offset: _Optional[int] = ..., inside: bool = ..., scope: _Optional[_Union[Scope, str]] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class ReadLogResponse(_message.Message):
     __slots__ = ("name", "data", "next_offset", "inside", "lost_bytes", "end", "live", "node_id")
@@ -904,7 +903,7 @@ class ReadLogResponse(_message.Message):
     end: bool
     live: bool
     node_id: bytes
-    def __init__(self, name: _Optional[str] = ..., data: _Optional[bytes] = ..., next_offset: _Optional[int] = ..., inside: _Optional[bool] = ..., lost_bytes: _Optional[int] = ..., end: _Optional[bool] = ..., live: _Optional[bool] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., data: _Optional[bytes] = ..., next_offset: _Optional[int] = ..., inside: bool = ..., lost_bytes: _Optional[int] = ..., end: bool = ..., live: bool = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
     __slots__ = ("id", "scope", "hops")
@@ -950,7 +949,7 @@ class DrainRequest(_message.Message):
     node_id: bytes
     reason: str
     force: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., reason: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[bytes] = ..., reason: _Optional[str] = ..., force: bool = ...) -> None: ...
 
 class DrainResponse(_message.Message):
     __slots__ = ("held",)

@@ -3,8 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -56,7 +55,7 @@ class SchedulingStrategy(_message.Message):
         SOFT_FIELD_NUMBER: _ClassVar[int]
         node_id: bytes
         soft: bool
-        def __init__(self, node_id: _Optional[bytes] = ..., soft: _Optional[bool] = ...) -> None: ...
+        def __init__(self, node_id: _Optional[bytes] = ..., soft: bool = ...) -> None: ...
     class PlacementGroup(_message.Message):
         __slots__ = ("placement_group_id", "bundle_index", "capture_child_tasks")
         PLACEMENT_GROUP_ID_FIELD_NUMBER: _ClassVar[int]
@@ -65,7 +64,7 @@ class SchedulingStrategy(_message.Message):
         placement_group_id: bytes
         bundle_index: int
         capture_child_tasks: bool
-        def __init__(self, placement_group_id: _Optional[bytes] = ..., bundle_index: _Optional[int] = ..., capture_child_tasks: _Optional[bool] = ...) -> None: ...
+        def __init__(self, placement_group_id: _Optional[bytes] = ..., bundle_index: _Optional[int] = ..., capture_child_tasks: bool = ...) -> None: ...
     class NodeLabels(_message.Message):
         __slots__ = ("hard", "soft")
         class HardEntry(_message.Message):
@@ -95,7 +94,7 @@ class SchedulingStrategy(_message.Message):
     node_affinity: SchedulingStrategy.NodeAffinity
     placement_group: SchedulingStrategy.PlacementGroup
     node_labels: SchedulingStrategy.NodeLabels
-    def __init__(self, spread: _Optional[bool] = ..., node_affinity: _Optional[_Union[SchedulingStrategy.NodeAffinity, _Mapping]] = ..., placement_group: _Optional[_Union[SchedulingStrategy.PlacementGroup, _Mapping]] = ..., node_labels: _Optional[_Union[SchedulingStrategy.NodeLabels, _Mapping]] = ...) -> None: ...
+    def __init__(self, spread: bool = ..., node_affinity: _Optional[_Union[SchedulingStrategy.NodeAffinity, _Mapping]] = ..., placement_group: _Optional[_Union[SchedulingStrategy.PlacementGroup, _Mapping]] = ..., node_labels: _Optional[_Union[SchedulingStrategy.NodeLabels, _Mapping]] = ...) -> None: ...
 
 class Options(_message.Message):
     __slots__ = ("num_cpus", "num_gpus", "memory", "resources", "accelerator_type", "label_selector", "fallback_strategy", "scheduling_strategy", "num_returns", "streaming", "generator_backpressure", "max_retries", "retry_exceptions", "retry_exception_names", "max_calls", "max_restarts", "max_task_retries", "max_pending_calls", "max_concurrency", "concurrency_groups", "concurrency_group", "allow_out_of_order_execution", "lifetime", "name", "namespace", "get_if_exists", "env", "runtime_env", "isolation", "labels", "no_task_events", "tensor_transport", "object_store_memory")
@@ -200,7 +199,7 @@ class Options(_message.Message):
     no_task_events: bool
     tensor_transport: bool
     object_store_memory: int
-    def __init__(self, num_cpus: _Optional[int] = ..., num_gpus: _Optional[int] = ..., memory: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., accelerator_type: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., scheduling_strategy: _Optional[_Union[SchedulingStrategy, _Mapping]] = ..., num_returns: _Optional[int] = ..., streaming: _Optional[bool] = ..., generator_backpressure: _Optional[int] = ..., max_retries: _Optional[int] = ..., retry_exceptions: _Optional[bool] = ..., retry_exception_names: _Optional[_Iterable[str]] = ..., max_calls: _Optional[int] = ..., max_restarts: _Optional[int] = ..., max_task_retries: _Optional[int] = ..., max_pending_calls: _Optional[int] = ..., max_concurrency: _Optional[int] = ..., concurrency_groups: _Optional[_Mapping[str, int]] = ..., concurrency_group: _Optional[str] = ..., allow_out_of_order_execution: _Optional[bool] = ..., lifetime: _Optional[_Union[Lifetime, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., get_if_exists: _Optional[bool] = ..., env: _Optional[_Mapping[str, str]] = ..., runtime_env: _Optional[str] = ..., isolation: _Optional[_Union[Isolation, str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., no_task_events: _Optional[bool] = ..., tensor_transport: _Optional[bool] = ..., object_store_memory: _Optional[int] = ...) -> None: ...
+    def __init__(self, num_cpus: _Optional[int] = ..., num_gpus: _Optional[int] = ..., memory: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., accelerator_type: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., scheduling_strategy: _Optional[_Union[SchedulingStrategy, _Mapping]] = ..., num_returns: _Optional[int] = ..., streaming: bool = ..., generator_backpressure: _Optional[int] = ..., max_retries: _Optional[int] = ..., retry_exceptions: bool = ..., retry_exception_names: _Optional[_Iterable[str]] = ..., max_calls: _Optional[int] = ..., max_restarts: _Optional[int] = ..., max_task_retries: _Optional[int] = ..., max_pending_calls: _Optional[int] = ..., max_concurrency: _Optional[int] = ..., concurrency_groups: _Optional[_Mapping[str, int]] = ..., concurrency_group: _Optional[str] = ..., allow_out_of_order_execution: bool = ..., lifetime: _Optional[_Union[Lifetime, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., get_if_exists: bool = ..., env: _Optional[_Mapping[str, str]] = ..., runtime_env: _Optional[str] = ..., isolation: _Optional[_Union[Isolation, str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., no_task_events: bool = ..., tensor_transport: bool = ..., object_store_memory: _Optional[int] = ...) -> None: ...
 
 class Template(_message.Message):
     __slots__ = ("id", "kind", "name", "language", "fingerprint", "num_returns", "options", "definition", "portable", "description", "executable", "contract")
@@ -229,7 +228,7 @@ class Template(_message.Message):
     description: bytes
     executable: str
     contract: str
-    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TemplateKind, str]] = ..., name: _Optional[str] = ..., language: _Optional[_Union[Language, str]] = ..., fingerprint: _Optional[int] = ..., num_returns: _Optional[int] = ..., options: _Optional[_Union[Options, _Mapping]] = ..., definition: _Optional[bytes] = ..., portable: _Optional[bool] = ..., description: _Optional[bytes] = ..., executable: _Optional[str] = ..., contract: _Optional[str] = ..., **kwargs) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TemplateKind, str]] = ..., name: _Optional[str] = ..., language: _Optional[_Union[Language, str]] = ..., fingerprint: _Optional[int] = ..., num_returns: _Optional[int] = ..., options: _Optional[_Union[Options, _Mapping]] = ..., definition: _Optional[bytes] = ..., portable: bool = ..., description: _Optional[bytes] = ..., executable: _Optional[str] = ..., contract: _Optional[str] = ..., **kwargs) -> None: ...
 
 class RefArg(_message.Message):
     __slots__ = ("position", "object_id", "checkpoint")
@@ -239,7 +238,7 @@ class RefArg(_message.Message):
     position: int
     object_id: bytes
     checkpoint: bool
-    def __init__(self, position: _Optional[int] = ..., object_id: _Optional[bytes] = ..., checkpoint: _Optional[bool] = ...) -> None: ...
+    def __init__(self, position: _Optional[int] = ..., object_id: _Optional[bytes] = ..., checkpoint: bool = ...) -> None: ...
 
 class ResolvedArg(_message.Message):
     __slots__ = ("position", "value", "object_id")

@@ -3,8 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -140,7 +139,7 @@ class Value(_message.Message):
     away_bytes: int
     away_stamp: int
     away_at_sender: bool
-    def __init__(self, format: _Optional[_Union[ValueFormat, str]] = ..., meta: _Optional[bytes] = ..., buffers: _Optional[_Iterable[bytes]] = ..., refs: _Optional[bytes] = ..., block: _Optional[_Union[Block, _Mapping]] = ..., away_bytes: _Optional[int] = ..., away_stamp: _Optional[int] = ..., away_at_sender: _Optional[bool] = ...) -> None: ...
+    def __init__(self, format: _Optional[_Union[ValueFormat, str]] = ..., meta: _Optional[bytes] = ..., buffers: _Optional[_Iterable[bytes]] = ..., refs: _Optional[bytes] = ..., block: _Optional[_Union[Block, _Mapping]] = ..., away_bytes: _Optional[int] = ..., away_stamp: _Optional[int] = ..., away_at_sender: bool = ...) -> None: ...
 
 class ErrorLink(_message.Message):
     __slots__ = ("message", "type_name", "registered", "payload", "causes", "type_path", "place")
