@@ -87,9 +87,7 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
         nonlocal known
         now = len(copyreg.dispatch_table), "pyarrow.lib" in sys.modules
         if now != known:
-            from mobula._values import arrow
-
-            arrays = arrow.reducers() if now[1] else {}
+            arrays = _arrow_reducers() if now[1] else {}
             Pickler.dispatch_table = {**arrays, **cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
             known = now
         if by_value_modules != _code.by_value:
@@ -98,6 +96,15 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
         return Pickler(file, 5, buffer_callback)
 
     return make
+
+
+def _arrow_reducers() -> dict[type, Callable[[Any], Any]]:
+    """Return the reducers of Arrow's arrays. pyarrow is optional, so call this only after the program has imported it."""
+    try:
+        from mobula._values import arrow
+    except ImportError:  # an import of pyarrow that has failed can leave its submodules loaded
+        return {}
+    return arrow.reducers()
 
 
 _pickler: Callable[[io.BytesIO, Callable[[Any], object]], Any] | None = None
