@@ -13,7 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 )
 
 // The tests in this file do not run in parallel: an agent assumes that every child of its process is one of its workers, and kills the

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 // envSignals makes this executable a program that does not end at the first signal.

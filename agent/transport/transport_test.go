@@ -11,7 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent/authority"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }

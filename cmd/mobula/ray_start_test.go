@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // rayMachine stands for one machine of a user: a home directory, a temporary directory and an environment.

@@ -16,7 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/state"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 // These tests play the leader of one follower. Groups of several servers are tested in package replica.

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }

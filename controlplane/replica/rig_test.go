@@ -16,7 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 var verbose = flag.Bool("logs", false, "print what the servers log")

@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/boltlog"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 var disk = NewDisk(boltlog.Open)

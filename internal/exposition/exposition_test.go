@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mobula-dev/mobula/internal/exposition"
-	"github.com/mobula-dev/mobula/tests/scrape"
+	"github.com/mobula-dev/mobula/tests/framework/scrape"
 )
 
 // pieces are joined to random names and values. There are few, so that names often conflict.

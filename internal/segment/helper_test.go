@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 // TestMain runs the other process of the tests that need two, or the tests, after which no goroutine may be left.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/otlp"
+	"github.com/mobula-dev/mobula/tests/framework/otlp"
 )
 
 // overBothProtocols runs test with an environment that points to a collector, once over gRPC and once over HTTP.

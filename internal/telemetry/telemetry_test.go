@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
-	"github.com/mobula-dev/mobula/tests/otlp"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/otlp"
 )
 
 // childEnv makes the test's executable run one scenario that changes the process's global provider.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/records"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }

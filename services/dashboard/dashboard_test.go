@@ -25,7 +25,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/gateway/gatewaytest"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/record"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }

@@ -30,7 +30,7 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 	"github.com/mobula-dev/mobula/services/gateway/relay"
 	"github.com/mobula-dev/mobula/services/httpapi"
-	"github.com/mobula-dev/mobula/tests/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 )
 
 // These tests cover who may open and resume a session, and what closes it.

@@ -31,9 +31,9 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 	"github.com/mobula-dev/mobula/services/gateway/relay"
 	"github.com/mobula-dev/mobula/services/httpapi"
-	"github.com/mobula-dev/mobula/tests/cutproxy"
-	"github.com/mobula-dev/mobula/tests/fixture"
-	"github.com/mobula-dev/mobula/tests/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }

@@ -17,7 +17,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/snapshot"
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
-	"github.com/mobula-dev/mobula/tests/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 )
 
 // These tests cover what a session carries.

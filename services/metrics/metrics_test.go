@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/scrape"
+	"github.com/mobula-dev/mobula/tests/framework/scrape"
 )
 
 // aNode answers as a node does that has run many functions.

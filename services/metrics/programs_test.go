@@ -13,7 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/exposition"
 	"github.com/mobula-dev/mobula/internal/machine"
-	"github.com/mobula-dev/mobula/tests/scrape"
+	"github.com/mobula-dev/mobula/tests/framework/scrape"
 )
 
 // metric returns the JSON of a metric with one series. tags has names and values in turn.

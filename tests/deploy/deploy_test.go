@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 var tools = flag.String("tools", "", "directory with Debian's unpacked packages of Prometheus and systemd")

@@ -13,7 +13,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/mobula-dev/mobula/tests/scrape"
+	"github.com/mobula-dev/mobula/tests/framework/scrape"
 )
 
 const prometheusDir = "../../deploy/prometheus"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 

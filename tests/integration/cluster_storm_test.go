@@ -16,8 +16,8 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/tests/fixture"
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/model"
 	"github.com/mobula-dev/mobula/tests/integration/tools"
 )

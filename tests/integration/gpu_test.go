@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 

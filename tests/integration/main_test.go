@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 )
 
 func TestMain(m *testing.M) {

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/tests/harness"
-	"github.com/mobula-dev/mobula/tests/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/user"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/tests/harness"
-	"github.com/mobula-dev/mobula/tests/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/cluster"
-	"github.com/mobula-dev/mobula/tests/harness"
-	"github.com/mobula-dev/mobula/tests/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/otlp"
 	"github.com/mobula-dev/mobula/tests/integration/work"
-	"github.com/mobula-dev/mobula/tests/otlp"
 )
 
 // skew is how far the clocks of two processes may seem apart: each counts from its own start, and the system may adjust its clock meanwhile.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // waitLimit is how long a driver may take for all that it tries; under the race detector and beside other tests that is a while.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/otlp"
+	"github.com/mobula-dev/mobula/tests/framework/otlp"
 )
 
 // relayed is the trace of Go's driver, which calls a task of Python, which calls an actor of TypeScript, which calls a task of Go.

@@ -20,7 +20,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 

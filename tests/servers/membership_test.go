@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 

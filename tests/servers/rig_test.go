@@ -19,7 +19,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/backoff"
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // waitLimit is far above what anything takes: a test that meets it has found a hang.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/serve"
-	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 )
 
 func times(factor int) func(context.Context) ModelHandle {

@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 
 import { findProgram } from "../src/node.js";
 
-/** The program of tests/cutproxy, which `make remote-test` builds. */
+/** The program of tests/framework/cutproxy, which `make remote-test` builds. */
 const CUT_PROXY = fileURLToPath(new URL("../../../../bin/cutproxy", import.meta.url));
 
 /** A node that remote drivers can connect to. */

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/serve/pool"
-	"github.com/mobula-dev/mobula/tests/scrape"
+	"github.com/mobula-dev/mobula/tests/framework/scrape"
 )
 
 // start serves routes until the test ends, and returns the address.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/mobula-dev/mobula/tests/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 )
 
 // EnvStart makes a worker misbehave while it starts: see the constants below.

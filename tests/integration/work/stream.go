@@ -7,7 +7,7 @@ import (
 	"os"
 	"sync/atomic"
 
-	"github.com/mobula-dev/mobula/tests/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 )
 
 // Count counts from 1 to n.

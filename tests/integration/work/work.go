@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/tests/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 )
 
 //go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen .

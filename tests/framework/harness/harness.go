@@ -20,7 +20,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/backoff"
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // The variables that tell a process of the test's executable what it is.

@@ -18,7 +18,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/httproute"
-	"github.com/mobula-dev/mobula/tests/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 )
 
 // In a build with the tag remote, every node of StartNode has a gateway, and Open makes the test a remote driver. If envRemote is "cut", a proxy

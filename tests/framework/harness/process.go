@@ -20,7 +20,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
-	"github.com/mobula-dev/mobula/tests/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // Process is a child of a test that runs a program.

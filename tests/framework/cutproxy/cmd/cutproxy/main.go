@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/mobula-dev/mobula/tests/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 )
 
 func main() {
