@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from namespaces import run_in_namespaces
+from support.namespaces import run_in_namespaces
 
 # The head has an address on loopback, as under WSL 2, and its default route is on its second interface. The member's default route is not
 # on the network of the cluster.

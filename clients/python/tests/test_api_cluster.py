@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from eventually import await_node
+from support.eventually import await_node
 
 _SRC = str(Path(__file__).resolve().parents[1] / "src")
 

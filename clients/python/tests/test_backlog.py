@@ -7,9 +7,9 @@ import sys
 import textwrap
 from collections.abc import Iterator
 
-import http_nodes
 import pytest
-from eventually import SECONDS
+from support import http_nodes
+from support.eventually import SECONDS
 
 pytestmark = pytest.mark.slow
 

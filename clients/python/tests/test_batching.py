@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from fake_node import SECONDS, Background, FakeNode, encoded, packed
+from support.fake_node import SECONDS, Background, FakeNode, encoded, packed
 
 from mobula._session import batching, session
 from mobula._session.shared_types import INDEX_0

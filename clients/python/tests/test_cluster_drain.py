@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula._program.node import find_binary

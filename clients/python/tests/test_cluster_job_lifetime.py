@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula._program.node import find_binary

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula._program.node import find_binary as _binary

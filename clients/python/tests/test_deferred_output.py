@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eventually import eventually
-from fake_node import SECONDS, Background, FakeNode
-from interrupts import inject_interrupt
+from support.eventually import eventually
+from support.fake_node import SECONDS, Background, FakeNode
+from support.interrupts import inject_interrupt
 
 import mobula
 from mobula._session import process

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from eventually import await_node
+from support.eventually import await_node
 
 pytest.importorskip("numpy")
 

@@ -27,7 +27,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from interrupts import signal_when
+from support.interrupts import signal_when
 
 from mobula._gen import session_pb2 as pb
 from mobula._gen import value_pb2

@@ -6,7 +6,7 @@ import threading
 from typing import Any
 
 import pytest
-from fake_node import Background, FakeNode
+from support.fake_node import Background, FakeNode
 
 import mobula
 from mobula._gen import session_pb2

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 import pytest
-from eventually import eventually
-from interrupts import inject_interrupt
+from support.eventually import eventually
+from support.interrupts import inject_interrupt
 
 import mobula
 from mobula._session.process import process

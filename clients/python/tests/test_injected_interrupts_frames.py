@@ -6,9 +6,9 @@ import signal
 from collections.abc import Callable, Iterator
 
 import pytest
-from eventually import eventually
-from fake_node import SECONDS, Background, FakeNode, encoded, failure, packed
-from interrupts import inject_interrupt
+from support.eventually import eventually
+from support.fake_node import SECONDS, Background, FakeNode, encoded, failure, packed
+from support.interrupts import inject_interrupt
 
 from mobula._gen import session_pb2 as pb
 from mobula._session.session import Session

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula._program.node import find_binary

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from terminal import Place, Terminal, place
+from support.terminal import Place, Terminal, place
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="looks for processes that stay behind as Linux shows them")
 

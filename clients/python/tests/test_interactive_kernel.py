@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from eventually import eventually
-from terminal import SECONDS, Place, place
+from support.eventually import eventually
+from support.terminal import SECONDS, Place, place
 
 jupyter_client = pytest.importorskip("jupyter_client", reason="jupyter_client is not installed: pip install jupyter_client ipykernel")
 pytest.importorskip("ipykernel", reason="ipykernel is not installed: pip install jupyter_client ipykernel")

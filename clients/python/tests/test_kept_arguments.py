@@ -6,7 +6,7 @@ import gc
 from typing import Any
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 np = pytest.importorskip("numpy")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from interrupts import inject_interrupt
+from support.interrupts import inject_interrupt
 
 import mobula
 from mobula import _values

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula.util.metrics import Counter, Gauge, Histogram

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from eventually import eventually
-from fake_node import SECONDS, FakeNode, encoded, packed
+from support.eventually import eventually
+from support.fake_node import SECONDS, FakeNode, encoded, packed
 
 from mobula._gen import session_pb2
 from mobula._session import watchdog

@@ -14,10 +14,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import http_nodes
 import numpy
 import pytest
-from eventually import SECONDS, eventually
+from support import http_nodes
+from support.eventually import SECONDS, eventually
 
 import mobula
 from mobula import _values

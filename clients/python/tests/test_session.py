@@ -8,9 +8,9 @@ import threading
 import time
 
 import pytest
-from eventually import eventually
-from fake_node import SECONDS, Background, FakeNode, encoded, failure, packed
-from interrupts import signal_when
+from support.eventually import eventually
+from support.fake_node import SECONDS, Background, FakeNode, encoded, failure, packed
+from support.interrupts import signal_when
 
 from mobula import _values
 from mobula._gen import session_pb2 as pb

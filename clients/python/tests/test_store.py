@@ -8,10 +8,10 @@ import threading
 
 import numpy as np
 import pytest
-from fake_node import SECONDS, Background, FakeNode, packed
 from hypothesis import given
 from hypothesis import strategies as st
-from interrupts import signal_when
+from support.fake_node import SECONDS, Background, FakeNode, packed
+from support.interrupts import signal_when
 
 from mobula._gen import session_pb2 as pb
 from mobula._gen import task_pb2, value_pb2

@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eventually import SECONDS, eventually
-from http_nodes import Node, environment, nodes
+from support.eventually import SECONDS, eventually
+from support.http_nodes import Node, environment, nodes
 
 from mobula.job_submission import JobDetails, JobErrorType, JobStatus, JobSubmissionClient, JobType
 

@@ -10,7 +10,7 @@ import textwrap
 
 import pytest
 from conformance.waiting import alive
-from eventually import eventually
+from support.eventually import eventually
 
 from mobula._gen import session_pb2 as pb
 from mobula._program.node import StartError, find_binary, read_token, start_node

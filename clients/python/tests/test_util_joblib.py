@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 joblib = pytest.importorskip("joblib")
 

@@ -9,7 +9,7 @@ import sys
 import time
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula.util.queue import Queue

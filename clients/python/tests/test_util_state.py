@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula.util import placement_group, remove_placement_group, state

@@ -14,7 +14,7 @@ from typing import Any
 
 import psutil
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula._session.process import session

@@ -8,9 +8,9 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
-import http_nodes
 import pytest
-from eventually import SECONDS
+from support import http_nodes
+from support.eventually import SECONDS
 
 import mobula
 from mobula import data, serve, train, tune

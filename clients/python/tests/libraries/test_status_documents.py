@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 import mobula.data

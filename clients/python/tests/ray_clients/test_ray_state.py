@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import requests
 import yaml
-from eventually import eventually
-from http_nodes import nodes
+from support.eventually import eventually
+from support.http_nodes import nodes
 
 import mobula
 from mobula.util.placement_group import placement_group

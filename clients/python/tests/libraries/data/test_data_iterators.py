@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula import data

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import psutil
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula import data

@@ -7,8 +7,8 @@ import threading
 import gymnasium
 import numpy as np
 import pytest
-from eventually import eventually
 from rl_worlds import ALGORITHMS, Count, small, weights
+from support.eventually import eventually
 
 import mobula
 from mobula import rl

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import requests
 import yaml
-from eventually import eventually
+from support.eventually import eventually
 
 import mobula
 from mobula import serve

@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from eventually import eventually
 from serving import connect, held, metric, new_events
 from starlette.background import BackgroundTask
 from starlette.responses import Response, StreamingResponse
+from support.eventually import eventually
 
 import mobula
 from mobula import serve

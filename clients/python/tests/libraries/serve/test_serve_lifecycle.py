@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from eventually import eventually
 from serving import asking, held, metric, new_events, replicas
+from support.eventually import eventually
 
 import mobula
 from mobula import serve

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from eventually import eventually
 from serving import children, connect, held, new_events
+from support.eventually import eventually
 
 import mobula
 from mobula import serve

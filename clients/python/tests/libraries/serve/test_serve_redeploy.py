@@ -8,8 +8,8 @@ import threading
 
 import pytest
 import requests
-from eventually import eventually
 from serving import replicas
+from support.eventually import eventually
 
 import mobula
 from mobula import serve

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import requests
 import yaml
-from eventually import eventually
+from support.eventually import eventually
 
 from mobula.serve import _rest
 from mobula.serve._manifest import parse_manifest

@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 
 import pytest
-from eventually import eventually
 from serving import children
+from support.eventually import eventually
 
 from mobula import serve
 from mobula.util import state

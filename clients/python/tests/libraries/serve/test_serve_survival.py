@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from eventually import eventually
 from serving import asking, children
+from support.eventually import eventually
 
 import mobula
 from mobula import serve

@@ -1,7 +1,7 @@
 """Ranks find each other if their nodes advertise a name, an IPv6 address or an address outside NAT."""
 
 import pytest
-from namespaces import run_in_namespaces
+from support.namespaces import run_in_namespaces
 
 HOSTS = """
 ip addr add 10.77.0.11/24 dev wire

@@ -2,7 +2,7 @@
 
 import sys
 
-from terminal import Terminal, place
+from support.terminal import Terminal, place
 
 
 def test_a_terminal_has_a_live_table_and_ctrl_c_leaves_an_experiment_to_restore(binary):

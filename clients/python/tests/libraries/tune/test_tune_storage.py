@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pyarrow.fs
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 from tuning import Counting, counting, run
 
 import mobula

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import numpy as np
 import psutil
 import pytest
-from eventually import eventually
+from support.eventually import eventually
 from tuning import Counting, counting, last, logged, run
 
 import mobula

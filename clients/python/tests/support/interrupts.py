@@ -12,9 +12,8 @@ from itertools import pairwise
 from types import CodeType, FrameType
 from typing import Any
 
-from eventually import eventually
-
 import mobula
+from support.eventually import eventually
 
 _PACKAGE = os.path.dirname(mobula.__file__)
 _LOOKS = frozenset({"CALL", "CALL_FUNCTION_EX", "CALL_KW", "JUMP_BACKWARD", "RESUME"})

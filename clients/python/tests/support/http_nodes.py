@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from eventually import SECONDS, eventually
+from support.eventually import SECONDS, eventually
 
 
 def environment(**more: str) -> dict[str, str]:

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import psutil
 
-_SRC = str(Path(__file__).resolve().parents[1] / "src")
+_SRC = str(Path(__file__).resolve().parents[2] / "src")
 SECONDS = 100.0
 """Nothing takes so long."""
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]|\x1b[=>]")
