@@ -89,8 +89,8 @@ func (p *Pool) initOwnProcess(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := setSubreaper(true); err != nil {
-		return err
+	if err := setSubreaper(true); err != nil { // Older versions of gVisor have no subreapers.
+		p.cfg.Logger.Info("a subprocess that leaves its worker's process group may outlive the worker", "error", err)
 	}
 	p.guard = g
 	p.orphans = &orphans{pool: p.name, children: p.children, alive: p.alive, kick: make(chan struct{}, 1)}
@@ -343,7 +343,7 @@ func (p *Pool) shutdown(deadline time.Time) error {
 	if p.orphans != nil {
 		err = p.orphans.sweepAll(deadline)
 		p.guard.close(deadline)
-		err = errors.Join(err, setSubreaper(false))
+		_ = setSubreaper(false) // It fails only where it could not be set either.
 	}
 	close(p.events)
 	p.forker.stop()

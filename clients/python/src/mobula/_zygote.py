@@ -239,7 +239,8 @@ def mark(value: str) -> None:
         if at >= 0 and end - at - len(name) == len(new):
             with open("/proc/self/stat", "rb") as f:
                 start = int(f.read().rpartition(b")")[2].split()[47])  # env_start, field 50; what is left begins with field 3
-            ctypes.memmove(start + at + len(name) - 1, new, len(new))
+            if start:  # gVisor shows 0
+                ctypes.memmove(start + at + len(name) - 1, new, len(new))
     except (OSError, ValueError, IndexError):
         pass  # a system that hides it: a worker's subprocesses are then told by their group
     os.environ[MARK] = value

@@ -83,6 +83,7 @@ func (t *processTree) reap() {
 		switch pid, err := syscall.Wait4(-1, &status, 0, nil); {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil:
+			awaitOrphans(t.pid)
 			return
 		case pid == t.pid && waiting: // Later, another descendant may get the same id.
 			if t.code = status.ExitStatus(); status.Signaled() {

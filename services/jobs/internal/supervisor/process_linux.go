@@ -1,9 +1,11 @@
 package supervisor
 
 import (
-	"fmt"
+	"errors"
 	"os"
+	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -11,11 +13,24 @@ import (
 )
 
 // adoptOrphans makes this process the parent of its orphaned descendants, so that no daemon of an entrypoint escapes a stop.
-func adoptOrphans() error {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("become the parent of orphans: %w", err)
+func adoptOrphans() {
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // Older versions of gVisor refuse. Orphans are then found by their process group.
+}
+
+// lacksSubreapers reports whether this system cannot adopt orphans. If it can, it rejects the null pointer with EFAULT.
+func lacksSubreapers() bool {
+	return !errors.Is(unix.Prctl(unix.PR_GET_CHILD_SUBREAPER, 0, 0, 0, 0), unix.EFAULT)
+}
+
+// awaitOrphans waits for the processes in the group of leader that this process could not adopt.
+func awaitOrphans(leader int) {
+	for lacksSubreapers() {
+		processes, _ := guard.Scan() // Without /proc, zombies cannot be told from running processes, so this does not wait.
+		if !slices.ContainsFunc(processes, func(p guard.Process) bool { return p.Group == leader && p.State != 'Z' }) {
+			return
+		}
+		time.Sleep(killInterval)
 	}
-	return nil
 }
 
 // signalDescendants signals all descendants of this process, parents first. If /proc cannot be read, it signals the process group of leader.
@@ -26,7 +41,11 @@ func signalDescendants(leader int, signal syscall.Signal) {
 		return
 	}
 	children := make(map[int][]int)
+	byGroup := lacksSubreapers()
 	for _, p := range processes {
+		if byGroup && p.Group == leader {
+			p.Parent = os.Getpid() // It may be an orphan.
+		}
 		children[p.Parent] = append(children[p.Parent], p.PID)
 	}
 	for queue := children[os.Getpid()]; len(queue) > 0; queue = queue[1:] {

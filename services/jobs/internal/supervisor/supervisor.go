@@ -104,7 +104,8 @@ func newSupervisor(ctx context.Context, spec Spec) (*supervisor, error) {
 	parent := filepath.Join(s.nodeDir, "runtime", ".submissions") // The node empties "runtime" when it starts.
 	removeAbandoned(parent)
 	s.root = filepath.Join(parent, strconv.Itoa(os.Getpid()))
-	return s, errors.Join(os.RemoveAll(s.root), os.MkdirAll(filepath.Join(s.root, "packages"), 0o700), adoptOrphans())
+	adoptOrphans()
+	return s, errors.Join(os.RemoveAll(s.root), os.MkdirAll(filepath.Join(s.root, "packages"), 0o700))
 }
 
 // removeAbandoned removes the directories of supervisors that were killed. Each is named after its supervisor's process.
