@@ -164,7 +164,7 @@ type Agent struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	registration  *registry.Registration // nil unless the node is discoverable
+	registration  *registry.Registration // nil unless the node is discoverable or embedded
 	previousEpoch *mobulav1.NodeRecord   // the node's record from before this start, if it is known
 	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
 	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
@@ -55,6 +56,10 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	a, err := Open(context.Background(), cfg)
 	if err != nil {
 		return errors.Join(err, child.Refuse(err.Error()))
+	}
+	if child.Settings[KeptSetting] == "" {
+		a.registration = registry.NewEmbedded(a.cfg.Dir)
+		_ = a.registration.Publish(context.Background()) // Few programs need to be found, so a registry that cannot be written is not worth a warning.
 	}
 	if err := child.Ready(); err != nil {
 		return errors.Join(err, a.Close())

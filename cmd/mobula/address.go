@@ -43,19 +43,21 @@ const addressHelp = `Print the directory of this machine's node in a cluster.
 
 The address is the HOST:PORT of a server of the cluster, or of the node itself. With no address, or
 with "auto", the command finds the node in the default directory, or else the node of the only
-cluster that this user runs on this machine. Programs find their node in the same way.
+cluster that this user runs on this machine. If there is no such long-running node, it finds the
+node that a running program has started for itself. Programs find their node in the same way.
 
   mobula address 10.0.0.1:6380`
 
 func newAddress() *cobra.Command {
-	return &cobra.Command{
+	var longRunning bool
+	command := &cobra.Command{
 		Use: "address [HOST:PORT]", Short: "Print the directory of this machine's node in a cluster", Long: addressHelp, Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			address := cmp.Or(append(args, registry.Auto)...)
 			if address != registry.Auto && !registry.NeedsLookup(address) {
 				return &usageError{err: fmt.Errorf("%q is neither HOST:PORT nor %q", address, registry.Auto), command: cmd.CommandPath()}
 			}
-			node, err := registry.Find(cmd.Context(), address)
+			node, err := findLocalNode(cmd.Context(), address, longRunning)
 			if err != nil {
 				return err
 			}
@@ -63,6 +65,16 @@ func newAddress() *cobra.Command {
 			return err
 		},
 	}
+	command.Flags().BoolVar(&longRunning, "long-running", false, "ignore the nodes that programs have started for themselves")
+	return command
+}
+
+// findLocalNode returns this machine's node for HOST:PORT or "auto".
+func findLocalNode(ctx context.Context, address string, longRunning bool) (registry.Node, error) {
+	if longRunning {
+		return registry.Find(ctx, address)
+	}
+	return registry.FindAny(ctx, address)
 }
 
 // target is the node that a command connects to.
@@ -91,7 +103,7 @@ func (t *target) resolve(ctx context.Context) (string, error) {
 	if !registry.NeedsLookup(address) {
 		return address, nil
 	}
-	node, err := registry.Find(ctx, address)
+	node, err := findLocalNode(ctx, address, t.exact)
 	if err == nil && node.Indirect && t.exact {
 		return "", fmt.Errorf("%s is another node's address: run this command on that node's machine, or name this machine's node with --address %s",
 			address, quote(node.Dir))

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -17,6 +18,10 @@ const Auto = "auto"
 
 // lookupTimeout bounds the resolution of one host name.
 const lookupTimeout = 5 * time.Second
+
+// errNoNode means that there is no node for Auto.
+var errNoNode = errors.New("could not find any running Mobula node of this user on this machine: start one with `mobula up`, `mobula join` " +
+	"or `mobula ray start`, or give the directory of a node in place of \"auto\"")
 
 // Node is a node that Find has found.
 type Node struct {
@@ -36,7 +41,7 @@ func NeedsLookup(address string) bool {
 	return address == Auto || strings.Contains(address, "://") || err == nil && notNumber == nil && !strings.Contains(address, "/")
 }
 
-// Find returns this machine's node for an address that NeedsLookup accepts. Its errors tell the user what to do.
+// Find returns this machine's long-running node for an address that NeedsLookup accepts. Its errors tell the user what to do.
 func Find(ctx context.Context, address string) (Node, error) {
 	if strings.Contains(address, "://") {
 		return Node{}, fmt.Errorf("the address %s does not name a node on this machine. Use the HOST:PORT of the cluster's head, or %q, on a "+
@@ -69,11 +74,14 @@ func FindImplicit(ctx context.Context) (_ Node, found bool, _ error) {
 	return node, err == nil, err
 }
 
-// runningNodes returns the user's nodes on this machine, the oldest first.
-func runningNodes(ctx context.Context) []*entry {
+// runningNodes returns the user's long-running nodes on this machine, the oldest first.
+func runningNodes(ctx context.Context) []*entry { return runningIn(ctx, "") }
+
+// runningIn returns the running nodes that have an entry in this folder of any place, the oldest first.
+func runningIn(ctx context.Context, folder string) []*entry {
 	var nodes []*entry
 	for _, place := range places() {
-		running, _ := read(ctx, place)
+		running, _ := read(ctx, place, folder)
 		nodes = append(nodes, running...)
 	}
 	slices.SortFunc(nodes, func(a, b *entry) int { return a.Started.Compare(b.Started) })
@@ -83,8 +91,7 @@ func runningNodes(ctx context.Context) []*entry {
 // only returns the oldest node, if all nodes belong to its cluster.
 func only(nodes []*entry) (Node, error) {
 	if len(nodes) == 0 {
-		return Node{}, fmt.Errorf("could not find any running Mobula node of this user on this machine: start one with `mobula up`, `mobula join` "+
-			"or `mobula ray start`, or give the directory of a node in place of %q", Auto)
+		return Node{}, errNoNode
 	}
 	first := slices.Concat(nodes[0].Own, nodes[0].Servers)
 	for _, other := range nodes[1:] {
@@ -137,6 +144,9 @@ func describe(nodes []*entry) string {
 		b.WriteString("\n  " + e.Dir)
 		if len(e.Servers) > 0 {
 			b.WriteString(", in the cluster at " + e.Servers[0])
+		}
+		if e.Driver > 0 {
+			b.WriteString(", started by process " + strconv.Itoa(e.Driver))
 		}
 	}
 	return b.String()

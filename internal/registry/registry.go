@@ -2,6 +2,7 @@
 //
 // A program always talks to a node on its own machine, through the node's directory. Each node of mobula up or mobula join keeps one JSON file in
 // the registry while it runs. [Find] reads these files. It resolves host names, but connects to no other machine.
+// The embedded node of a program keeps such a file too, which only [FindAny] reads.
 //
 // The registry is $XDG_STATE_HOME/mobula/HOSTNAME/nodes. It is not in the runtime directory, which is removed when the user logs out. A user
 // without a writable home directory has it among the temporary files.
@@ -40,10 +41,16 @@ type entry struct {
 	Own []string `json:"own,omitempty"`
 	// Servers are the addresses of its cluster's servers, HOST:PORT.
 	Servers []string `json:"servers,omitempty"`
+	// Driver is the process that has started an embedded node.
+	Driver int `json:"driver,omitempty"`
+	// SlurmJob is the Slurm job in which an embedded node runs.
+	SlurmJob string `json:"slurm_job,omitempty"`
 }
 
 // Registration keeps the entry of one node up to date. Its methods may be called from any goroutine. Those of a nil Registration do nothing.
 type Registration struct {
+	folder string // the directory of the entry within a place; empty for a long-running node
+
 	mu    sync.Mutex
 	entry entry  // guarded by mu
 	path  string // of the file; empty before Publish and after Close; guarded by mu
@@ -80,8 +87,9 @@ func (r *Registration) Publish(ctx context.Context) error {
 	r.entry.Started, r.entry.PID = time.Now(), os.Getpid()
 	var errs []error
 	for _, place := range places() {
-		path := filepath.Join(place, name)
-		if err := errors.Join(os.MkdirAll(place, 0o700), checkOwner(place)); err != nil {
+		folder := filepath.Join(place, r.folder)
+		path := filepath.Join(folder, name)
+		if err := errors.Join(os.MkdirAll(folder, 0o700), checkOwner(place)); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -90,7 +98,7 @@ func (r *Registration) Publish(ctx context.Context) error {
 			continue
 		}
 		r.path = path
-		_, stale := read(ctx, place)
+		_, stale := read(ctx, place, r.folder)
 		for _, path := range stale {
 			_ = os.Remove(path) // Another node may have removed it.
 		}
@@ -186,14 +194,14 @@ func write(path string, e entry) error {
 	return os.Rename(path+".new", path)
 }
 
-// read returns the entries in a directory whose nodes run, and the paths of those whose nodes do not.
-func read(ctx context.Context, place string) (running []*entry, stale []string) {
+// read returns the entries in a folder of a place whose nodes run, and the paths of those whose nodes do not.
+func read(ctx context.Context, place, folder string) (running []*entry, stale []string) {
 	if checkOwner(place) != nil {
 		return nil, nil
 	}
-	files, _ := os.ReadDir(place) // What could be read is used.
+	files, _ := os.ReadDir(filepath.Join(place, folder)) // What could be read is used.
 	for _, f := range files {
-		path := filepath.Join(place, f.Name())
+		path := filepath.Join(place, folder, f.Name())
 		var e entry
 		if text, err := os.ReadFile(path); filepath.Ext(path) != ".json" || err != nil || json.Unmarshal(text, &e) != nil || e.Version != version {
 			continue

@@ -88,7 +88,7 @@ func (c *initConfig) ofNode() []string {
 // WithAddress connects to a running node instead of starting one. "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS.
 //
 // For a node on this machine, the address is what mobula up prints, the node's directory, the HOST:PORT of a server of its cluster, or "auto" for
-// the only cluster on this machine.
+// the only cluster on this machine. If there is no long-running node, "auto" means the node that another program has started for itself.
 //
 // "mobula://HOST", "mobulas://HOST" (with TLS) and "ray://HOST:10001" make the program a remote driver of a cluster on other machines. That needs
 // the mobula program on PATH or in MOBULA_BINARY, and a token in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's
@@ -318,7 +318,7 @@ func dial(ctx context.Context, c *initConfig, cfg session.Config) (*session.Sess
 	address := c.address
 	socket := strings.TrimPrefix(address, "unix:")
 	if registry.NeedsLookup(address) {
-		node, err := registry.Find(ctx, address)
+		node, err := registry.FindAny(ctx, address)
 		if err != nil {
 			return nil, err
 		}

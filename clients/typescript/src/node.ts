@@ -66,7 +66,7 @@ const ROLE_FD = 3;
 export async function chooseAddress(option: string | undefined): Promise<string> {
   const { MOBULA_ADDRESS: ours, RAY_ADDRESS: rays = "" } = process.env;
   if (option === undefined && !ours && !isRemote(rays) && needsLookup(rays)) {
-    return lookUp(rays).catch((error: Error) => {
+    return lookUp(rays, rays === "auto" ? ["--long-running"] : []).catch((error: Error) => {
       process.emitWarning(`this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: ${error.message}`);
       return "";
     });
@@ -86,9 +86,9 @@ function needsLookup(address: string): boolean {
 }
 
 /** Returns the directory of this machine's node for host:port or "auto". The mobula program does the lookup, so that all clients agree. */
-function lookUp(address: string): Promise<string> {
+function lookUp(address: string, flags: readonly string[] = []): Promise<string> {
   return new Promise((resolve, reject) => {
-    execFile(findProgram(), ["address", "--", address], { timeout: LOOKUP_MS }, (cause, stdout, stderr) => {
+    execFile(findProgram(), ["address", ...flags, "--", address], { timeout: LOOKUP_MS }, (cause, stdout, stderr) => {
       if (cause) reject(new MobulaError("UNAVAILABLE", stderr.trim().replace(/^mobula: /, "") || cause.message, { cause }));
       else resolve(stdout.replace(/\n$/, ""));
     });
@@ -232,7 +232,7 @@ export function findProgram(): string {
   const program = found.find(isProgram);
   if (program) return program;
   throw new MobulaError("NOT_FOUND", `the mobula program is neither on PATH nor in the package ${beside}`, {
-    hint: `install that package if there is one for this platform (npm leaves it out with --omit=optional), build the program with \`make build\` and set MOBULA_BINARY to it, or set MOBULA_ADDRESS to a running node`,
+    hint: `install that package from its .tgz file (it is not in the npm registry, and --omit=optional may leave it out), build the program with \`make build\` and set MOBULA_BINARY to it, or set MOBULA_ADDRESS to a running node`,
   });
 }
 

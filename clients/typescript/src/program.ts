@@ -28,6 +28,7 @@ const SERVICE_OPTIONS: readonly string[] = ["metricsPort", "dashboard", "history
 export interface InitOptions extends NodeSettings, DashboardOptions {
   /**
    * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster on this machine.
+   * If there is no long-running node, "auto" means the node that another program has started for itself.
    * "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
    *
    * "mobula://host", "mobulas://host" (with TLS) and "ray://host:10001" make the program a remote driver of a cluster on other machines. That needs a token

@@ -98,7 +98,8 @@ def init(
 
     Args:
         address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a cluster's head joins this
-            machine's node of that cluster. ``"auto"`` joins the node of the only cluster on this machine. ``"local"`` starts a new node. The default
+            machine's node of that cluster. ``"auto"`` joins the node of the only cluster on this machine, or else the node that
+            another program's ``init`` has started. ``"local"`` starts a new node. The default
             is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has started, and otherwise a new node.
             ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a machine that is not a node.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
@@ -222,7 +223,7 @@ def _find(address: str | None) -> str | None:
         directory, has_ray_start = default_directory(), any(map(_answers, lookup.ray_start_directories()))
         if _answers(directory) and not (has_ray_start and os.environ.get("SLURM_JOB_ID")):  # A Slurm job's own node comes first.
             return directory
-        return lookup.look_up("auto") if address or has_ray_start else None
+        return lookup.look_up("auto", long_running=address is None) if address or has_ray_start else None
     assert address is not None
     path = address.removeprefix("unix:")
     if os.path.isdir(path):

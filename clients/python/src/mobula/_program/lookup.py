@@ -16,17 +16,31 @@ def needs_lookup(address: str) -> bool:
     return not address.startswith("unix:") and re.fullmatch(r"auto|[^/]*:\d+|\w+://.*", address) is not None
 
 
-def look_up(address: str) -> str:
-    """Returns the directory of the node. Raises ConnectionError, which says what to do, when this machine has none."""
+def look_up(address: str, *, long_running: bool = False) -> str:
+    """Returns the directory of the node. Raises ConnectionError, which says what to do, when this machine has none.
+
+    With ``long_running``, the nodes that programs have started for themselves do not count.
+    """
     import subprocess
 
+    flags = ["--long-running"] if long_running else []
     try:
-        done = subprocess.run([find_binary(), "address", "--", address], stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT_S)
+        done = subprocess.run([find_binary(), "address", *flags, "--", address], stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT_S)
     except (StartError, OSError, subprocess.TimeoutExpired) as e:
         raise ConnectionError(f"look for a running Mobula node at {address}: {e}") from e
     if done.returncode:
         raise ConnectionError(done.stderr.decode(errors="replace").strip().removeprefix("mobula: "))
     return os.fsdecode(done.stdout.removesuffix(b"\n"))
+
+
+def long_running_address() -> str:
+    """Returns the address for code that needs a running cluster, and whose user has given no address. Raises ConnectionError if there is none.
+
+    Unlike ``"auto"``, it does not lead to the node that an unrelated program has started for itself.
+    """
+    from mobula._program.remote import chosen_address
+
+    return chosen_address(None) or look_up("auto", long_running=True)
 
 
 def ray_start_directories() -> list[str]:

@@ -15,6 +15,7 @@ from typing import Any
 
 import mobula
 from mobula import ActorHandle, ObjectRef
+from mobula._program.lookup import long_running_address
 from mobula._program.node import find_binary
 from mobula._program.remote import gateway
 from mobula.exceptions import RayActorError, RayTaskError
@@ -78,7 +79,7 @@ def call_if_running(method: str, *args: object) -> Any:
     """Calls a method of the controller, or returns None if Serve does not run. It starts no node to find that out."""
     try:
         if not mobula.is_initialized():
-            mobula.init("auto", ignore_reinit_error=True)
+            mobula.init(long_running_address(), ignore_reinit_error=True)
         return call(method, *args)
     except (ConnectionError, _NotRunning):
         return None

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package registry
+
+// parentOf returns 0, because without /proc the parent of another process is not known.
+func parentOf(int) int { return 0 }
