@@ -48,9 +48,8 @@ for (const [os, cpu, program] of programs) {
     if (given.length > 0) copyFileSync(join(root, "LICENSE-THIRD-PARTY"), join(folder, "LICENSE-THIRD-PARTY"));
   });
 }
-// The client of a release names no platform package. npm would look for the packages of the other platforms in the registry, where Mobula does not own their names.
-const optionalDependencies = given.length > 0 ? undefined : { [`${own.name}-${process.platform}-${process.arch}`]: version };
-pack({ ...own, optionalDependencies }, (folder) => {
+// The client names no platform package as a dependency. npm would look for it in the registry, where Mobula does not own its name.
+pack(own, (folder) => {
   copyFileSync(join(here, "README.md"), join(folder, "README.md"));
   cpSync(join(here, "dist"), join(folder, "dist"), { recursive: true });
 });

@@ -22,18 +22,21 @@ export type AnyFunction = (...args: never[]) => unknown;
 /** The arguments for a list of parameters: each is a value or a ref to one. */
 export type Arguments<A extends readonly unknown[]> = { [I in keyof A]: A[I] | Ref<A[I]> };
 
+/** The arguments of a function. Without the spread, early versions of TypeScript 5 do not see that they are an array. */
+type ArgumentsOf<F extends AnyFunction> = Arguments<[...Parameters<F>]>;
+
 /** A function or a method that runs in another process. */
 export interface Remote<F extends AnyFunction, O> {
   /**
    * Submits a call and immediately returns a ref to its result. A ref argument is replaced by its value, and the call starts when that value is ready. It
    * throws a MobulaError for arguments that cannot be sent. Every other error is reported by `get`.
    */
-  remote(...args: Arguments<Parameters<F>>): Ref<Awaited<ReturnType<F>>>;
+  remote(...args: ArgumentsOf<F>): Ref<Awaited<ReturnType<F>>>;
   /**
    * Submits a call of a generator, whose items can be read while it runs. The generator waits when the node has no more room for unread items, or when it
    * reaches the limit of the option `backpressure`.
    */
-  stream(...args: Arguments<Parameters<F>>): Stream<Yielded<ReturnType<F>>>;
+  stream(...args: ArgumentsOf<F>): Stream<Yielded<ReturnType<F>>>;
   /** Returns a copy for a function that returns a list of `numReturns` results. Each result gets its own ref. */
   options(options: O & { readonly numReturns: number }): RemoteSeveral<F, O>;
   /** Returns a copy with additional options. */
@@ -46,7 +49,7 @@ export type Yielded<R> = R extends AsyncIterable<infer T> | Iterable<infer T> ? 
 /** A function with several results. */
 export interface RemoteSeveral<F extends AnyFunction, O> {
   /** Submits a call and returns a ref to each of its results. */
-  remote(...args: Arguments<Parameters<F>>): Refs<Awaited<ReturnType<F>>>;
+  remote(...args: ArgumentsOf<F>): Refs<Awaited<ReturnType<F>>>;
   /** Returns a copy with additional options. */
   options(options: O): RemoteSeveral<F, O>;
 }

@@ -25,3 +25,7 @@ export async function typed(): Promise<[number, string, number]> {
   mean.options({ lifetime: "detached" });
   return [a, b, c];
 }
+
+export function forward<F extends (...args: never[]) => unknown>(f: mobula.Remote<F, object>, args: mobula.Arguments<Parameters<F>>): unknown {
+  return f.remote(...args);
+}

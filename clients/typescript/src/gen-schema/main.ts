@@ -4,31 +4,21 @@ import { dirname, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
 import { schemaFile } from "../modules.js";
+import { loadCompiler } from "./compiler.js";
 import { Module } from "./module.js";
 import { describe } from "./problems.js";
 import type { Schema } from "./schema.js";
-import type { Flags } from "./types.js";
 
 const usage = `mobula-gen writes a schema of the remote functions and actors of modules. The Go command mobula-gen generates typed stubs from it.
 
 usage:
-  npx mobula-gen [flags] module.ts …
+  node_modules/.bin/mobula-gen [flags] module.ts …
 
 flags:
   -o, --output FILE.json   the file to write (default: standard output)
   -m, --module SPECIFIER   the specifier that workers import, for a single module (default: the relative path of the compiled file)
   --beside                 write each schema beside the compiled file, so that workers can check their callers' stubs against it
 `;
-
-/** Loads the compiler, which is an optional peer. */
-async function compiler(): Promise<Flags | string> {
-  const stable: string = "typescript/sync"; // its name from 7.1 on
-  try {
-    return await import(stable).catch(() => import("typescript/unstable/sync"));
-  } catch {
-    return "mobula-gen reads types with the package typescript, version 7, which is not installed here: npm install --save-dev typescript@7";
-  }
-}
 
 /** Runs the command and returns its exit code: 0, 2 for mistakes in the modules or on the command line, 3 when the file cannot be written or the compiler is missing. */
 async function run(args: string[]): Promise<number> {
@@ -52,16 +42,15 @@ async function run(args: string[]): Promise<number> {
   if (positionals.length === 0 || (values.module !== undefined && positionals.length > 1)) {
     return fail(2, `mobula-gen: name ${positionals.length === 0 ? "a module" : "exactly one module when you use -m"}\n\n${usage}`);
   }
-  const loaded = await compiler();
-  if (typeof loaded === "string") return fail(3, `${loaded}\n`);
-  const api = new loaded.API({ cwd: process.cwd() });
+  const compiler = await loadCompiler();
+  if (typeof compiler === "string") return fail(3, `${compiler}\n`);
   const schemas: Schema[] = [];
   const files = new Map<string, string>();
   const lines: string[] = [];
   try {
     for (const name of positionals) {
       const path = resolve(name);
-      const module = existsSync(path) ? Module.open(api, path, loaded) : undefined;
+      const module = existsSync(path) ? Module.open(compiler, path) : undefined;
       if (!module) {
         lines.push(`${name}: there is no such module; name its source file`);
         continue;
@@ -71,7 +60,7 @@ async function run(args: string[]): Promise<number> {
       lines.push(...module.problems.map(describe));
     }
   } finally {
-    api.close();
+    compiler.close();
   }
   if (lines.length > 0) return fail(2, `${lines.join("\n")}\n`);
   const text = `${JSON.stringify(schemas.length === 1 ? schemas[0] : schemas, undefined, 2)}\n`;

@@ -1,7 +1,8 @@
 import { dirname, relative, resolve } from "node:path";
 
-import type { API, Checker, Project, Signature, Type as TsType } from "typescript/unstable/sync";
+import type { Checker, Project, Signature, Type as TsType } from "typescript/unstable/sync";
 
+import type { Compiler } from "./compiler.js";
 import { type Problem, Refusal } from "./problems.js";
 import { type Actor, type Callable, compact, type Parameter, type Schema, type Type } from "./schema.js";
 import { type Flags, pascal, streams, Types } from "./types.js";
@@ -19,11 +20,6 @@ interface Node {
   readonly questionToken?: Node;
   readonly properties?: readonly Node[];
   readonly declarationList?: { readonly declarations: readonly Node[] };
-}
-
-/** What the compiler's API calls differently from 7.1 on. */
-interface Later {
-  createSnapshot: API["updateSnapshot"];
 }
 
 /** Options by what they are called in schemas. */
@@ -51,10 +47,8 @@ export class Module {
   readonly #types: Types;
 
   /** Opens the module at an absolute path; undefined when there is none. */
-  static open(api: API, path: string, flags: Flags): Module | undefined {
-    const opened = { openFiles: [path] };
-    const snapshot = "createSnapshot" in api ? (api as unknown as Later).createSnapshot(opened) : api.updateSnapshot(opened);
-    const project = snapshot.getDefaultProjectForFile(path);
+  static open({ open, flags }: Compiler, path: string): Module | undefined {
+    const project = open(path);
     const file = project?.program.getSourceFile(path);
     return project && file ? new Module(path, project, file as unknown as { text: string; statements: readonly Node[] }, flags) : undefined;
   }

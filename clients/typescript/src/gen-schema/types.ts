@@ -4,7 +4,7 @@ import { Refusal } from "./problems.js";
 import { compact, type Definition, type Field, type Type } from "./schema.js";
 
 /** The compiler's flags, which it has when it is there. */
-export type Flags = typeof import("typescript/unstable/sync");
+export type Flags = Pick<typeof import("typescript/unstable/sync"), "SignatureKind" | "SymbolFlags" | "TypeFlags">;
 
 const number = (kind: "INT" | "UINT" | "FLOAT", bits: number): Type => ({ kind: `KIND_${kind}`, bits });
 const vector = (element: Type): Type => ({ kind: "KIND_TENSOR", element, rank: 1 });

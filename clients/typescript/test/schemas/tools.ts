@@ -20,7 +20,7 @@ export const render = mobula.remote("render", (url: string, format: Format = "pn
   return new Uint8Array([url.length, format.length, size?.width ?? 0]);
 });
 
-export const lines = mobula.remote("lines", function* (text: string): Generator<string> {
+export const lines = mobula.remote("lines", function* (text: string): Generator<string, void, undefined> {
   yield* text.split("\n");
 });
 
