@@ -204,18 +204,20 @@ func judgeClock(c Clock) Finding {
 // error only if MOBULA_PYTHON shows that the user wants Python.
 func judgePython(p Python) Finding {
 	const check, choose = "python", " Then activate that environment, or set MOBULA_PYTHON to its interpreter."
+	const install = `run "pip install ./clients/python" in a clone of Mobula's repository, or install the wheel of a release. ` +
+		"The project named mobula on PyPI is unrelated."
 	status, name := Warning, fmt.Sprintf("%s is Python %d.%d", p.Path, p.Major, p.Minor)
 	if p.Chosen {
 		status = Error
 	}
-	newer := fmt.Sprintf("To run Python programs, install the package mobula for Python 3.%d or newer.", pythonMinorMin) + choose
+	newer := fmt.Sprintf("Python programs need Python 3.%d or newer. In such an environment, ", pythonMinorMin) + install + choose
 	switch {
 	case p.Err != nil:
 		return Finding{check, status, fmt.Sprintf("%s cannot be run: %v.", p.Command, p.Err), newer}
 	case p.Major < 3 || p.Major == 3 && p.Minor < pythonMinorMin:
 		return Finding{check, status, name + ", which is too old.", newer}
 	case p.ImportError != "":
-		return Finding{check, status, name + ", and cannot import mobula: " + p.ImportError + ".", "Install the package mobula with pip, in this environment or in another." + choose}
+		return Finding{check, status, name + ", and cannot import mobula: " + p.ImportError + ".", "In this environment or in another, " + install + choose}
 	}
 	return Finding{check, OK, name + ", with mobula " + p.Package + ". All nodes need that version of Python.", ""}
 }

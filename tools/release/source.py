@@ -14,7 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 VERSIONS = (
     ("clients/python/src/mobula/_version.py", r'^__version__ = "(.*)"'),
     ("clients/python-ray/pyproject.toml", r'^version = "(.*)"'),
-    ("clients/python-ray/pyproject.toml", r'"mobula==(.*?)"'),
+    ("clients/python-ray/src/mobula_ray.py", r'^_VERSION = "(.*)"'),
     ("clients/typescript/package.json", r'^  "version": "(.*)"'),
     ("clients/typescript/package-lock.json", r'"name": "mobula",\s+"version": "(.*)"'),
     ("clients/typescript/src/node.ts", r'^export const BUILD = "mobula (\S+)'),

@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
     from types import ModuleType
 
+_VERSION = "0.1.0"
+
 
 def run_ray() -> None:
     """Runs ``mobula ray`` with the arguments of this process."""
@@ -23,12 +25,28 @@ def run_serve() -> None:
 
 
 def _run(*command: str) -> None:
-    if conflict := _conflict():
-        sys.exit(f"{command[-1]}: {conflict}")
+    if problem := _conflict() or unmet_requirement():
+        sys.exit(f"{command[-1]}: {problem}")
     from mobula import _cli
 
     sys.argv[1:1] = command
     _cli.main()
+
+
+def unmet_requirement() -> str:
+    """Returns a message unless Mobula is installed in the version of this package, and otherwise an empty string."""
+    try:
+        from mobula._version import __version__
+    except ImportError as e:
+        found = f"which cannot be imported ({e})"
+    else:
+        if __version__ == _VERSION:
+            return ""
+        found = f"but this environment has version {__version__}"
+    return (
+        f"mobula-ray needs Mobula {_VERSION}, {found}. Run `pip install ./clients/python ./clients/python-ray` in a clone of Mobula's repository, "
+        "or install both wheels of one release. The project named mobula on PyPI is unrelated."
+    )
 
 
 def _conflict() -> str:
@@ -38,7 +56,7 @@ def _conflict() -> str:
         if os.path.isfile(os.path.join(root, "_version.py")):
             return (
                 f"both Ray (in {root}) and mobula-ray are installed, and only one of them can have the name ray.\n"
-                "To use Mobula: pip uninstall ray && pip install --force-reinstall --no-deps mobula-ray\n"
+                "To use Mobula: pip uninstall ray && pip install --force-reinstall --no-deps ./clients/python-ray (in a clone; or name its wheel)\n"
                 "To use Ray: pip uninstall mobula-ray && pip install --force-reinstall --no-deps ray\n"
                 "Without mobula-ray, `mobula ray …` and `python -m mobula.ray script.py` work beside Ray."
             )

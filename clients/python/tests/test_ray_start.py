@@ -80,10 +80,10 @@ def machine(wheel: Path, binary: str) -> Iterator[Machine]:
         subprocess.run([binary, "ray", "stop", "--force"], env={"HOME": home, "TMPDIR": home}, check=True, capture_output=True)
 
 
-def test_wheel_has_no_file_of_rays_package_and_needs_this_mobula(wheel: Path) -> None:
+def test_wheel_has_no_file_of_rays_package_and_no_dependency(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as files:
         assert {name for name in files.namelist() if ".dist-info/" not in name} == {"ray.py", "mobula_ray.py", "mobula_ray.pth"}
-        assert f"Requires-Dist: mobula=={mobula.__version__}\n" in files.read(f"mobula_ray-{mobula.__version__}.dist-info/METADATA").decode()
+        assert "Requires-Dist" not in files.read(f"mobula_ray-{mobula.__version__}.dist-info/METADATA").decode()
 
 
 PROGRAM = """

@@ -1,7 +1,7 @@
 """OpenTelemetry spans: ``submit f`` in the caller and ``run f`` in the worker. W3C trace context joins them with the node's spans.
 
 Tracing is on if the program sets a TracerProvider before ``init`` or in its ``_tracing_startup_hook``, or if the ``OTEL_*`` variables name a
-collector. docs/tracing.md has the rules, which every process of a program follows. Tracing needs ``mobula[otel]``. While it is off, a call only
+collector. docs/tracing.md has the rules, which every process of a program follows. Tracing needs the extra otel. While it is off, a call only
 checks ``process.tracer``, and OpenTelemetry is not imported.
 
 In a worker, the tracer is also the program's global tracer, so spans that user code starts are exported as children of the run span.
@@ -219,7 +219,9 @@ def open_tracer(role: str) -> Tracer | None:
             return None
         provider, close = _make_provider(role, __version__)
     except ModuleNotFoundError as e:
-        print(f"mobula: no tracing: OpenTelemetry is not installed ({e}): pip install 'mobula[otel]'", file=sys.stderr)
+        from mobula._extras import PACKAGES
+
+        print(f"mobula: no tracing: OpenTelemetry is not installed ({e}): pip install {PACKAGES['otel']}", file=sys.stderr)
         return None
     except Exception as e:  # such as an unreadable certificate or an invalid endpoint
         print(f"mobula: no tracing: {e}", file=sys.stderr)

@@ -75,7 +75,7 @@ def find_binary() -> str:
     found = shutil.which("mobula")
     if found is None or _is_script(found):
         raise StartError(
-            "the mobula program was found neither in this package nor on PATH: install the package with pip (with Go on "
+            "the mobula program was found neither in this package nor on PATH: run `pip install ./clients/python` in a clone (with Go on "
             "PATH), or set MOBULA_BINARY to the output of `go build ./cmd/mobula`"
         )
     return found

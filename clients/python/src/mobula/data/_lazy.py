@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 __all__ = ["is_frame", "is_instance", "np", "pa", "pc", "pd"]
 
+from mobula._extras import missing
+
 
 class _Module:
     def __init__(self, name: str) -> None:
@@ -19,7 +21,7 @@ class _Module:
         try:
             module = importlib.import_module(self._name)
         except ModuleNotFoundError as error:
-            raise ModuleNotFoundError(f"mobula.data needs {error.name}: pip install 'mobula[data]'", name=error.name) from error
+            raise missing("data", error) from error
         value = vars(self)[name] = getattr(module, name)
         return value
 

@@ -70,7 +70,9 @@ def __getattr__(name: str) -> object:
             try:
                 return getattr(importlib.import_module(f"{__name__}.{module}"), name)
             except ModuleNotFoundError as e:
-                raise ModuleNotFoundError(f"mobula.rl needs {e.name}: pip install 'mobula[rl]'", name=e.name) from e
+                from mobula._extras import missing
+
+                raise missing("rl", e) from e
     if name[:1].isupper():  # A class of RLlib that this library lacks, such as another algorithm.
         raise unsupported(f"{__name__}.{name}", "its algorithms are PPO, DQN, A3C and ES", error=AttributeError)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -238,7 +238,7 @@ def _yaml() -> Any:
     try:
         import yaml
     except ImportError:
-        raise RayServeException("YAML needs PyYAML: pip install 'mobula[serve]'") from None
+        raise RayServeException("YAML needs PyYAML: pip install pyyaml") from None
     return yaml
 
 

@@ -26,7 +26,7 @@ try:
     from starlette.requests import Request
     from starlette.responses import Response, StreamingResponse
 except ImportError as e:
-    raise ImportError("serving HTTP needs Starlette: pip install 'mobula[serve]'") from e
+    raise ImportError("serving HTTP needs Starlette: pip install starlette") from e
 
 
 def _receive_only(body: bytes) -> Callable[[], Awaitable[Any]]:

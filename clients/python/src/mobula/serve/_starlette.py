@@ -14,7 +14,7 @@ from types import ModuleType
 
 def import_submodules_with_package() -> None:
     """Imports the submodules now if ``starlette`` is imported, and otherwise right after it."""
-    if "starlette" in sys.modules:
+    if sys.modules.get("starlette") is not None:
         _import_submodules()
     else:
         sys.meta_path.insert(0, _Finder)

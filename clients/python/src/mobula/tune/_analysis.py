@@ -27,7 +27,7 @@ def _frame(rows: Sequence[Metrics]) -> pandas.DataFrame:
     try:
         import pandas
     except ImportError as e:
-        raise ImportError("a table of results needs pandas: pip install 'mobula[tune]'") from e
+        raise ImportError("a table of results needs pandas: pip install pandas") from e
     return pandas.DataFrame([flatten(row) for row in rows])
 
 

@@ -1,0 +1,17 @@
+"""The packages of the extras, for the errors that say how to install them.
+
+An error names these packages and never the extra, because pip would look for the extra in the unrelated project that has Mobula's name on PyPI.
+"""
+
+from __future__ import annotations
+
+PACKAGES = {
+    "data": "numpy pandas pillow pyarrow",
+    "otel": "opentelemetry-api opentelemetry-exporter-otlp-proto-grpc opentelemetry-exporter-otlp-proto-http opentelemetry-sdk requests",
+    "rl": "gymnasium numpy threadpoolctl",
+}
+
+
+def missing(library: str, error: ModuleNotFoundError) -> ModuleNotFoundError:
+    """Returns the error for a library whose extra is not installed."""
+    return ModuleNotFoundError(f"mobula.{library} needs {error.name}: pip install {PACKAGES[library]}", name=error.name)
