@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import importlib.util
 import os
 import shutil
 import signal
@@ -13,8 +14,6 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from hypothesis import HealthCheck, settings
-from hypothesis.internal.conjecture import providers
 
 _TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
@@ -27,13 +26,17 @@ _WARM = {"asyncio", "joblib", "mobula.util.collective", "mobula.util.state", "nu
 # A shell ignores it for what it starts in the background, and so would the programs that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# The machine may be busy, so examples have no deadline. Every run draws the same examples, unless it has --hypothesis-profile=random.
-settings.register_profile("fixed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True, database=None)
-settings.register_profile("random", settings.get_profile("fixed"), derandomize=False, max_examples=2000, print_blob=True)
-settings.load_profile("fixed")
-# Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this process has run before.
-assert hasattr(providers, "_get_local_constants")
-providers._get_local_constants = lambda: providers._local_constants
+if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
+    from hypothesis import HealthCheck, settings
+    from hypothesis.internal.conjecture import providers
+
+    # The machine may be busy, so examples have no deadline. Every run draws the same examples, unless it has --hypothesis-profile=random.
+    settings.register_profile("fixed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True, database=None)
+    settings.register_profile("random", settings.get_profile("fixed"), derandomize=False, max_examples=2000, print_blob=True)
+    settings.load_profile("fixed")
+    # Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this process has run before.
+    assert hasattr(providers, "_get_local_constants")
+    providers._get_local_constants = lambda: providers._local_constants
 
 
 @pytest.hookimpl(trylast=True)

@@ -23,7 +23,6 @@ from typing import Any
 import pytest
 
 BACKEND = os.environ.get("CONFORMANCE_BACKEND", "mobula")
-_SOURCES = Path(__file__).resolve().parents[2] / "src"
 _PROGRAM_TIMEOUT_S = 180
 
 
@@ -145,7 +144,8 @@ def program(tmp_path: Path) -> Callable[..., subprocess.CompletedProcess[str]]:
         runner = ["-m", "mobula.ray"] if BACKEND == "mobula" else []
         env = {**os.environ, "PYTHONUNBUFFERED": "1", "SHOWN_S": "0" if BACKEND == "mobula" else "7", **environment}
         if BACKEND == "mobula":
-            env["PYTHONPATH"] = os.pathsep.join(p for p in (str(_SOURCES), env.get("PYTHONPATH")) if p)
+            tested = Path(sys.modules["mobula"].__path__[0]).parent  # the sources, or an installed wheel
+            env["PYTHONPATH"] = os.pathsep.join(p for p in (str(tested), env.get("PYTHONPATH")) if p)
         return subprocess.run(
             [sys.executable, *runner, str(script), *args], capture_output=True, text=True, timeout=_PROGRAM_TIMEOUT_S, env=env, check=False
         )

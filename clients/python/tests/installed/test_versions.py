@@ -1,0 +1,52 @@
+"""The package works with the lowest and the newest version that it allows of each dependency.
+
+Run these tests on Python 3.11, because some of the lowest versions have no wheels for later Pythons.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+
+from .environments import EXTRAS, MANIFEST, PYTEST, Environment, build_wheel, same_versions
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+bounds = pytest.mark.parametrize("bound", ["lowest", "newest"])
+
+CORE: list[str] = MANIFEST["project"]["dependencies"]
+SUITE = (
+    "test_values.py", "test_errors.py", "test_session.py", "conformance/test_errors.py", "conformance/test_definitions.py",
+    "conformance/test_tasks.py", "conformance/test_state.py", "conformance/test_serialization.py",
+)  # fmt: skip
+
+
+def at(bound: str, ranges: list[str]) -> list[str]:
+    """Returns the requirements for one end of each range."""
+    if bound == "newest":
+        return ranges
+    lowest = [f"{r.name}=={limit.version}" for r in map(Requirement, ranges) for limit in r.specifier if limit.operator == ">="]
+    assert len(lowest) == len(ranges), f"each of {ranges} must declare its lowest version"
+    return lowest
+
+
+@bounds
+def test_the_core(wheel: Path, tmp_path: Path, bound: str) -> None:
+    Environment(tmp_path, wheel, *at(bound, CORE), *PYTEST, *same_versions("hypothesis", "numpy", "pandas", "psutil", "pyarrow")).run_tests(*SUITE)
+
+
+@pytest.mark.parametrize("major", [5, 6])
+def test_the_versions_of_protobuf_in_between(wheel: Path, tmp_path: Path, major: int) -> None:
+    Environment(tmp_path, wheel, f"protobuf=={major}.*").run_program("core")
+
+
+@bounds
+@pytest.mark.parametrize("extra", EXTRAS)
+def test_an_extra(wheel: Path, tmp_path: Path, extra: str, bound: str) -> None:
+    Environment(tmp_path, f"{wheel}[{extra}]", *at(bound, CORE + EXTRAS[extra])).run_program(extra)
+
+
+@bounds
+def test_the_build_backend(binary: str, tmp_path: Path, bound: str) -> None:
+    build_wheel(tmp_path, binary, Environment(tmp_path, *at(bound, MANIFEST["build-system"]["requires"])).python)
