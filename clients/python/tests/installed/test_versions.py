@@ -16,10 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 bounds = pytest.mark.parametrize("bound", ["lowest", "newest"])
 
 CORE: list[str] = MANIFEST["project"]["dependencies"]
-SUITE = (
-    "test_values.py", "test_errors.py", "test_session.py", "conformance/test_errors.py", "conformance/test_definitions.py",
-    "conformance/test_tasks.py", "conformance/test_state.py", "conformance/test_serialization.py",
-)  # fmt: skip
+SUITE = ("test_values.py", "test_errors.py", "test_session.py", "conformance")
 
 
 def at(bound: str, ranges: list[str]) -> list[str]:
@@ -36,8 +33,8 @@ def test_the_core(wheel: Path, tmp_path: Path, bound: str) -> None:
     Environment(tmp_path, wheel, *at(bound, CORE), *PYTEST, *same_versions("hypothesis", "numpy", "pandas", "psutil", "pyarrow")).run_tests(*SUITE)
 
 
-@pytest.mark.parametrize("major", [5, 6])
-def test_the_versions_of_protobuf_in_between(wheel: Path, tmp_path: Path, major: int) -> None:
+@pytest.mark.parametrize("major", [4, 5, 6])
+def test_the_last_release_of_each_earlier_protobuf(wheel: Path, tmp_path: Path, major: int) -> None:
     Environment(tmp_path, wheel, f"protobuf=={major}.*").run_program("core")
 
 

@@ -40,7 +40,8 @@ def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) ->
         pass
     for name, value in os.environ.items():  # workers of a node of its own are this program's; those of another node have that node's environment
         if name.startswith(("OTEL_", "PYTHON")) or name in _PASSED_ON or (whole_environment and _is_ordinary(name, value)):
-            hello.worker_env.setdefault(name, value)
+            if name not in hello.worker_env:  # in older versions of protobuf, setdefault stores an empty string
+                hello.worker_env[name] = value
     hello.worker_env["MOBULA_DRIVER_PATH"] = os.pathsep.join(_import_path())
     home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     if os.path.basename(home) not in ("site-packages", "dist-packages"):  # workers must find this package before they know that path

@@ -1,6 +1,7 @@
 """Counts words with tasks, a stream and an actor, without NumPy."""
 
 import collections
+import os
 import subprocess
 from collections.abc import Iterator
 
@@ -24,7 +25,9 @@ class Words:
         return self.counts
 
 
+os.environ["COLOUR"] = "blue"
 mobula.init(num_cpus=2)
+assert mobula.get(mobula.remote(lambda: os.environ["COLOUR"]).remote()) == "blue"
 words = Words.remote()
 counts = [mobula.get(words.add.remote(line)) for line in lines.remote(mobula.put("a " * 100_000 + "\na b"))]
 assert counts[-1] == {"a": 100_001, "b": 1}
