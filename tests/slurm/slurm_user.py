@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import os
 import re
 import signal
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
+
+import support.eventually
 
 ROOT = Path(__file__).resolve().parents[2]
 WAIT_S = 120.0
 
-T = TypeVar("T")
-
-
-def eventually(condition: Callable[[], T], what: str) -> T:
-    """Returns the first true result of a condition."""
-    deadline = time.monotonic() + WAIT_S
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited {WAIT_S:g} s for {what}"
-        time.sleep(0.25)
-    return value
+eventually = functools.partial(support.eventually.eventually, seconds=WAIT_S, pause=0.25)
+"""Polls rarely, because most conditions run a command of Slurm."""
 
 
 def processes(variable: str) -> dict[int, str]:

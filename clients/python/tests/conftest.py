@@ -9,11 +9,12 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 from types import ModuleType
 
 import pytest
+from support import nodes
 
 _TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
@@ -39,6 +40,19 @@ if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in
     providers._get_local_constants = lambda: providers._local_constants
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "usual_lease: waits until a node's lease expires, so its nodes keep the usual lease of five seconds")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the logs of the long-running nodes to the report of a failed test."""
+    report = yield
+    if report.failed and (logs := nodes.logs()):
+        report.sections.append(("Logs of the nodes", logs))
+    return report
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Puts the longest files first, so that no process of a parallel run is left alone with one of them at the end."""
@@ -51,6 +65,24 @@ def _small_collections() -> None:
     """Hides what earlier modules have imported from the garbage collector. A full store and many tests ask for collections, which would scan it."""
     gc.collect()
     gc.freeze()
+
+
+def _set_lease(request: pytest.FixtureRequest) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("MOBULA_TEST_LEASE", "" if request.node.get_closest_marker("usual_lease") else "30s")
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _lease_of_module(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Gives the nodes a lease that outlasts a stall of a busy machine, unless the module has the mark usual_lease."""
+    yield from _set_lease(request)
+
+
+@pytest.fixture(autouse=True)
+def _lease_of_test(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Applies the mark of a single test. All nodes of a cluster need the same lease, so mark the module if its tests share a cluster."""
+    yield from _set_lease(request)
 
 
 @pytest.fixture(scope="session")

@@ -10,19 +10,17 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.eventually import await_node
+from support.nodes import nodes
 
 _SRC = str(Path(__file__).resolve().parents[1] / "src")
 
 
 @pytest.fixture
-def cluster(binary: str, tmp_path: Path) -> Iterator[str]:
-    directory = tmp_path / "node"
-    node = subprocess.Popen([binary, "up", "--dir", str(directory)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    await_node(binary, directory, node)
-    yield str(directory)
-    node.terminate()
-    node.wait(60)
+def cluster(binary: str) -> Iterator[str]:
+    with nodes(binary) as group:
+        node = group.start("node", "up", "--cpus", "2")
+        yield str(node.directory)
+        node.stop()
 
 
 @pytest.fixture

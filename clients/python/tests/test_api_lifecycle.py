@@ -7,10 +7,10 @@ import signal
 import subprocess
 import sys
 import textwrap
-import time
 from pathlib import Path
 
 import pytest
+from support.eventually import eventually
 
 _SRC = str(Path(__file__).resolve().parents[1] / "src")
 
@@ -164,10 +164,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
     pids = [int(p) for p in process.stdout.readline().split()]
     process.kill()
     process.communicate()
-    deadline = time.monotonic() + 60
-    while any(os.path.exists(f"/proc/{p}") for p in pids):
-        assert time.monotonic() < deadline, "the node and its workers end"
-        time.sleep(0.05)
+    eventually(lambda: not any(os.path.exists(f"/proc/{p}") for p in pids), "the exit of the node and its workers")
 
 
 @pytest.mark.slow

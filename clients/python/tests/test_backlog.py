@@ -8,8 +8,8 @@ import textwrap
 from collections.abc import Iterator
 
 import pytest
-from support import http_nodes
 from support.eventually import SECONDS
+from support.nodes import Nodes, environment, nodes
 
 pytestmark = pytest.mark.slow
 
@@ -29,14 +29,14 @@ def read(refs):
 
 
 @pytest.fixture
-def group(binary: str) -> Iterator[http_nodes.Nodes]:
-    with http_nodes.nodes(binary) as group:
+def group(binary: str) -> Iterator[Nodes]:
+    with nodes(binary) as group:
         yield group
 
 
 def run(program: str, **variables: str) -> str:
     command = [sys.executable, "-c", PRELUDE + textwrap.dedent(program)]
-    done = subprocess.run(command, env=http_nodes.environment(**variables), capture_output=True, text=True, timeout=4 * SECONDS, check=False)
+    done = subprocess.run(command, env=environment(**variables), capture_output=True, text=True, timeout=4 * SECONDS, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -49,13 +49,13 @@ def test_a_task_gets_them() -> None:
     assert run("print(mobula.get(mobula.remote(max_retries=0)(read).remote(put_many.remote())))") == "True\n"
 
 
-def test_a_remote_driver_gets_them(group: http_nodes.Nodes) -> None:
+def test_a_remote_driver_gets_them(group: Nodes) -> None:
     head = group.start("head", "up")
     address = head.url.replace("http", "mobula")
     assert run("print(read(mobula.get(put_many.remote())))", MOBULA_ADDRESS=address, RAY_AUTH_TOKEN=head.token) == "True\n"
 
 
-def test_a_driver_gets_them_from_another_node(group: http_nodes.Nodes) -> None:
+def test_a_driver_gets_them_from_another_node(group: Nodes) -> None:
     head = group.start("head", "up", "--listen", "127.0.0.1")
     group.start("far", *head.join_arguments(), "--resource", "far=1")
     program = "print(read(mobula.get(put_many.options(resources={'far': 1}).remote())))"

@@ -1,12 +1,11 @@
 """Detached actors, detached placement groups and streams across the loss of a node, a drain, a restart and a restore."""
 
-import json
 import shutil
 import subprocess
 import sys
-import tempfile
 
 import pytest
+from support.nodes import nodes
 
 import mobula
 from mobula.cluster_utils import Cluster
@@ -58,67 +57,56 @@ def cluster(binary):
 
 
 @pytest.fixture
-def command(binary):
-    """Runs the binary. The word "file" stands for a path, and "old" and "new" for two nodes that are stopped after the test."""
-    root = tempfile.mkdtemp(prefix="mobula-")  # The path of a socket must be short.
-
-    def run(*words, check=True):
-        words = [f"{root}/{word}" if word in ("old", "new", "file") else word for word in words]
-        return subprocess.run([binary, *words], check=check, capture_output=True, text=True, timeout=120).stdout
-
-    run.root = root
-    yield run
-    mobula.shutdown()
-    for node in ("old", "new"):
-        run("down", "--address", node, check=False)
-    shutil.rmtree(root)
+def group(binary):
+    with nodes(binary) as group:
+        yield group
+        mobula.shutdown()
 
 
 @pytest.mark.parametrize("listen", [pytest.param(["--listen", "127.0.0.1"], id="cluster"), pytest.param([], id="alone", marks=pytest.mark.slow)])
-def test_an_orderly_restart_keeps_detached_actors_and_uses_no_restart(command, tmp_path, listen):
-    up = ("up", "--detach", "--cpus", "1", "--dir", "old", *listen)
-    command(*up)
-    deploy(f"{command.root}/old", tmp_path, [{"CPU": 1}])
+def test_an_orderly_restart_keeps_detached_actors_and_uses_no_restart(group, tmp_path, listen):
+    old = group.start("old", "up", *listen)
+    deploy(str(old.directory), tmp_path, [{"CPU": 1}])
     (tmp_path / "shipped.py").unlink()
     for _ in range(2):  # The actors have one restart.
-        command("down", "--address", "old")
-        command(*up)
-        mobula.init(f"{command.root}/old", namespace="kept")
+        old.down()
+        old.start()
+        mobula.init(str(old.directory), namespace="kept")
         assert call("front", "words") == ["shipped"] * 2
         assert call("member", "count") == 1
         mobula.shutdown()
 
 
 @pytest.mark.slow
-def test_a_restored_cluster_restarts_detached_actors_only_on_request(command, tmp_path):
-    command("up", "--detach", "--cpus", "1", "--dir", "old")
-    deploy(f"{command.root}/old", tmp_path, [{"CPU": 1}])
-    command("down", "--address", "old")  # It waits until all is stored.
-    command("up", "--detach", "--cpus", "1", "--dir", "old")
-    command("backup", "file", "--address", "old")
+def test_a_restored_cluster_restarts_detached_actors_only_on_request(group, tmp_path):
+    old = group.start("old", "up")
+    deploy(str(old.directory), tmp_path, [{"CPU": 1}])
+    old.down()  # It waits until all is stored.
+    old.start()
+    old.must("backup", f"{group.directory}/file")
     for flags in ([], ["--restart-detached"]):
-        command("restore", "file", "--dir", "new", *flags)
-        command("up", "--detach", "--cpus", "1", "--dir", "new")
-        mobula.init(f"{command.root}/new", namespace="kept")
+        old.must("restore", f"{group.directory}/file", "--dir", f"{group.directory}/new", *flags)
+        new = group.start("new", "up")
+        mobula.init(str(new.directory), namespace="kept")
         if flags:
             assert call("front", "words") == ["shipped"] * 2
         else:
             with pytest.raises(ValueError, match="front"):
                 mobula.get_actor("front")
-            assert {a["state"] for a in json.loads(command("list", "actors", "--json", "--address", "new"))["actors"]} == {"dead"}
+            assert {a["state"] for a in new.query("list", "actors")["actors"]} == {"dead"}
         mobula.shutdown()
-        command("down", "--address", "new")
-        shutil.rmtree(f"{command.root}/new")
+        new.down()
+        shutil.rmtree(new.directory)
 
 
-@pytest.mark.parametrize("how", ["drain", pytest.param("kill", marks=pytest.mark.slow)])
-def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, command, tmp_path, how):
+@pytest.mark.parametrize("how", ["drain", pytest.param("kill", marks=[pytest.mark.slow, pytest.mark.usual_lease])])
+def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, binary, tmp_path, how):
     creator = cluster.add_node(num_cpus=1)
     far = cluster.add_node(num_cpus=1, resources={"far": 1})
     deploy(creator.directory, tmp_path, [{"CPU": 1, "far": 1}])
     cluster.connect(namespace="kept")
     if how == "drain":
-        command("drain", creator.node_id, "--address", far.directory)
+        subprocess.run([binary, "drain", creator.node_id, "--address", far.directory], check=True, timeout=120)
     else:
         cluster.remove_node(creator, allow_graceful=False)
 
@@ -131,6 +119,7 @@ def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, c
     assert placement_group([{"far": 1}]).wait(120)
 
 
+@pytest.mark.usual_lease
 def test_streams_with_back_pressure_resume_after_their_node_is_lost(cluster):
     first = cluster.add_node(num_cpus=2, resources={"spot": 2})
     cluster.connect()

@@ -1,7 +1,8 @@
 """Spillback when other nodes are full. Work waits on its owner's node, and not on a full node while another has room."""
 
-import time
 from pathlib import Path
+
+from support.eventually import eventually
 
 import mobula
 from mobula.cluster_utils import Cluster
@@ -103,9 +104,7 @@ def test_long_tasks_that_follow_short_ones_use_every_node(binary: str, tmp_path:
         if folder is None:
             return True
         (folder / name).touch(exist_ok=False)  # A second run fails.
-        deadline = time.monotonic() + 60
-        while len(list(folder.iterdir())) < cpus and time.monotonic() < deadline:
-            time.sleep(0.01)
+        eventually(lambda: len(list(folder.iterdir())) >= cpus, "the other tasks")
         return len(list(folder.iterdir())) == cpus
 
     cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})

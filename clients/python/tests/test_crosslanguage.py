@@ -10,13 +10,13 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula.exceptions import (
@@ -265,10 +265,7 @@ def test_a_crash_is_told(go: Any) -> None:
 
 
 def said(path: Path, what: str) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not path.exists() or path.read_text() != what:
-        assert time.monotonic() < deadline, f"the task did not say {what!r}"
-        time.sleep(0.005)
+    eventually(lambda: path.exists() and path.read_text() == what, f"the task to write {what!r}", WAIT_S)
 
 
 def test_cancelling_ends_the_context_of_a_go_function(go: Any, tmp_path: Path) -> None:

@@ -6,12 +6,11 @@ import http.client
 import json
 import re
 import socket
-import subprocess
-import tempfile
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support.nodes import nodes
 
 import mobula
 
@@ -58,17 +57,15 @@ def test_a_program_gets_a_dashboard_and_leaves_a_record(tmp_path: Path, capsys: 
 
 
 def test_a_running_node_keeps_its_own_dashboard(binary: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        up = [binary, "up", "--detach", "--dir", directory, "--cpus", "1", "--dashboard-port", "0"]
-        [address] = re.findall(r"Dashboard: +http://(\S+)", subprocess.run(up, check=True, capture_output=True, text=True).stdout)
-        try:
-            with mobula.init(directory, include_dashboard=True, dashboard_port=1) as context:
-                assert context.dashboard_url == address
-                assert f"mobula dashboard --address {directory}" in capsys.readouterr().err
-            with pytest.raises(ValueError, match="mobula up --history-dir"):
-                mobula.init(directory, history_dir=tmp_path)
-        finally:
-            subprocess.run([binary, "down", "--address", directory], check=True, capture_output=True)
+    with nodes(binary) as group:
+        node = group.start("node", "up")
+        [address] = re.findall(r"Dashboard: +http://(\S+)", node.log())
+        with mobula.init(str(node.directory), include_dashboard=True, dashboard_port=1) as context:
+            assert context.dashboard_url == address
+            assert f"mobula dashboard --address {node.directory}" in capsys.readouterr().err
+        with pytest.raises(ValueError, match="mobula up --history-dir"):
+            mobula.init(str(node.directory), history_dir=tmp_path)
+        node.down()
 
 
 def test_a_wrong_port_is_refused() -> None:

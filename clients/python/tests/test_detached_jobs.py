@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.nodes import nodes
 
 _SRC = str(Path(__file__).resolve().parents[1] / "src")
 
@@ -75,18 +76,18 @@ print(json.dumps(answers))
 def run(binary: str, tmp_path: Path) -> Iterator[object]:
     (tmp_path / "code").mkdir()
     (tmp_path / "code" / "helper.py").write_text("VALUE = 7")
-    where = str(tmp_path / "node")
-    subprocess.run([binary, "up", "--detach", "--dir", where, "--cpus", "2"], check=True, stdout=subprocess.DEVNULL)
     path = os.pathsep.join([_SRC, str(tmp_path / "code"), os.environ.get("PYTHONPATH", "")])
 
     def program(text: str) -> str:
-        environ = os.environ | {"MOBULA_ADDRESS": where, "PYTHONPATH": path}
+        environ = os.environ | {"MOBULA_ADDRESS": str(node.directory), "PYTHONPATH": path}
         return subprocess.run(
             [sys.executable, "-c", text], env=environ, cwd=tmp_path, check=True, stdout=subprocess.PIPE, text=True, timeout=90
         ).stdout
 
-    yield program
-    subprocess.run([binary, "down", "--address", where], check=True, stdout=subprocess.DEVNULL)
+    with nodes(binary) as group:
+        node = group.start("node", "up", "--cpus", "2", "--store-bytes", "256MiB")
+        yield program
+        node.down()
 
 
 def test_a_detached_actor_does_without_its_driver_what_it_did_with_it(run) -> None:  # type: ignore[no-untyped-def]

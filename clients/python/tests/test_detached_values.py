@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
 import sys
 import textwrap
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.eventually import await_node
+from support.eventually import eventually
+from support.nodes import Node, nodes
 
 pytest.importorskip("numpy")
 
@@ -56,14 +55,8 @@ _FIND = """
 class Cluster:
     """A node, and programs that join it."""
 
-    def __init__(self, binary: str, directory: Path) -> None:
-        self.binary, self.directory = binary, directory
-        self.node = subprocess.Popen(
-            [binary, "up", "--dir", str(directory), "--store-bytes", str(_STORE), "--spill-bytes", "0"],
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        await_node(binary, directory, self.node)
+    def __init__(self, node: Node) -> None:
+        self.node, self.directory = node, node.directory
 
     def start(self, *program: str) -> subprocess.Popen[str]:
         environ = {**os.environ, "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]), "MOBULA_ADDRESS": str(self.directory)}
@@ -83,32 +76,22 @@ class Cluster:
         assert started.returncode == 0, err
         return out
 
-    def status(self) -> dict[str, object]:
-        asked = subprocess.run([self.binary, "status", "--json", "--address", str(self.directory)], capture_output=True, text=True, check=True)
-        status: dict[str, object] = json.loads(asked.stdout)
-        return status
+    def left(self) -> dict[str, int]:
+        status = self.node.query("status")
+        return {k: status[k] for k in ("jobs", "objects")} | {k: status["store"][k] for k in ("objects", "segments", "used_bytes")}
 
     def end_keeper(self) -> None:
         """Ends the actor, after which nothing may be left."""
         self.run(_FIND, "mobula.kill(keeper)")
-        deadline = time.monotonic() + 60
-        while True:
-            status = self.status()
-            left = {k: status[k] for k in ("jobs", "objects")} | {k: status["store"][k] for k in ("objects", "segments", "used_bytes")}  # type: ignore[index]
-            if not any(left.values()):
-                return
-            assert time.monotonic() < deadline, f"left when all programs have ended: {left}"
-            time.sleep(0.05)
+        eventually(lambda: not any(self.left().values()), lambda: f"the release of {self.left()}", pause=0.05)
 
 
 @pytest.fixture
-def cluster(binary: str, tmp_path: Path) -> Iterator[Cluster]:
-    c = Cluster(binary, tmp_path / "node")
-    try:
-        yield c
-    finally:
-        c.node.terminate()
-        c.node.wait(60)
+def cluster(binary: str) -> Iterator[Cluster]:
+    with nodes(binary) as group:
+        node = group.start("node", "up", "--cpus", "2", "--store-bytes", str(_STORE), "--spill-bytes", "0")
+        yield Cluster(node)
+        node.stop()
 
 
 def test_values_and_refs_cross_in_both_directions(cluster: Cluster) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import gc
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support.eventually import eventually
 from support.interrupts import inject_interrupt
 
 import mobula
@@ -105,10 +105,7 @@ def test_get_decodes_a_value_while_a_later_task_runs(node: None, tmp_path: Path)
             return os.mkdir, (decoded,)
 
     def wait_for_directory() -> bool:
-        deadline = time.monotonic() + 60
-        while not os.path.exists(decoded) and time.monotonic() < deadline:
-            time.sleep(0.01)
-        return os.path.exists(decoded)
+        return eventually(lambda: os.path.exists(decoded))
 
     refs: Any = [mobula.put(MakesDirectory()), mobula.remote(wait_for_directory).remote()]
     assert mobula.get(refs) == [None, True]

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 from random_programs import guarantees
-from random_programs.cluster import ALL_SLOTS, SERVERS, TIMEOUT_S, Cluster, until
+from random_programs.cluster import ALL_SLOTS, SERVERS, TIMEOUT_S, Cluster
 from random_programs.network import Loopback
 from random_programs.program import FAULTS, OPERATIONS, OPTIONAL, generate
 from random_programs.rounds import run_round
 from random_programs.sequential import evaluate
 from random_programs.steps import HOME, SLOTS, Step
+from support.eventually import eventually
+from support.nodes import nodes
 
 from mobula import exceptions
 
@@ -26,14 +26,13 @@ _EARLIER_LACKS = (*FAULTS, *OPTIONAL, "nested_actor", "restart")
 _CHECKED_SEEDS = (1, 2, 3)
 """The seeds that ``make check`` runs, as one job."""
 
-pytestmark = pytest.mark.timeout(1200, method="thread")  # A round uses the alarm signal itself.
+pytestmark = [pytest.mark.usual_lease, pytest.mark.timeout(1200, method="thread")]  # A round uses the alarm signal itself.
 
 
 @contextmanager
 def _cluster(binaries: Mapping[str, str]) -> Iterator[Cluster]:
-    # pytest's own directories are too long for the paths of sockets.
-    with tempfile.TemporaryDirectory(prefix="mobula-random-", ignore_cleanup_errors=True) as directory:
-        cluster = Cluster(Path(directory), Loopback(binaries), binaries)
+    with nodes(binaries[SERVERS[0]], on_disk=True) as group:
+        cluster = Cluster(group.directory, Loopback(binaries), binaries)
         try:
             yield cluster
         finally:
@@ -115,4 +114,4 @@ def _upgrade(cluster: Cluster, slot: str) -> None:
 
 
 def _await_voters(cluster: Cluster) -> None:
-    until(lambda: cluster.nodes[SERVERS[0]].run("controlplane", "servers").stdout.count("voting") == len(SERVERS), "all servers vote")
+    eventually(lambda: cluster.nodes[SERVERS[0]].run("controlplane", "servers").stdout.count("voting") == len(SERVERS), "all servers to vote")

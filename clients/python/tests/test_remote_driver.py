@@ -16,8 +16,8 @@ from typing import Any
 
 import numpy
 import pytest
-from support import http_nodes
 from support.eventually import SECONDS, eventually
+from support.nodes import Node, environment, nodes
 
 import mobula
 from mobula import _values
@@ -51,14 +51,14 @@ sys.addaudithook(audit)
 
 
 @pytest.fixture(scope="module")
-def head(binary: str) -> Iterator[http_nodes.Node]:
-    with http_nodes.nodes(binary) as group:
+def head(binary: str) -> Iterator[Node]:
+    with nodes(binary) as group:
         yield group.start("head", "up", env={"MOBULA_PYTHON": sys.executable, "ON_THE_NODE": "yes"})
 
 
 @pytest.fixture
-def address(head: http_nodes.Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    for name in os.environ.keys() - http_nodes.environment().keys():
+def address(head: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    for name in os.environ.keys() - environment().keys():
         monkeypatch.delenv(name)
     monkeypatch.setenv("RAY_AUTH_TOKEN", head.token)
     yield head.url.replace("http", "mobula")

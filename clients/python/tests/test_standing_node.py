@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
-import subprocess
-import tempfile
 from collections.abc import Iterator
 from unittest import mock
 
 import pytest
+from support.nodes import nodes
 
 import mobula
 
@@ -26,15 +24,13 @@ NODE_ENV = {
 @contextlib.contextmanager
 def standing(binary: str, *flags: str) -> Iterator[str]:
     """Runs the only node of a user, and yields its host:port."""
-    with tempfile.TemporaryDirectory() as home, mock.patch.dict(os.environ, XDG_STATE_HOME=home, TMPDIR=home):
-        directory = os.path.join(home, "node")
-        up = [binary, "up", "--detach", "--dir", directory, "--listen", "127.0.0.1", "--cpus", "1", "--resource", "mark=1", *flags]
-        banner = subprocess.run(up, env=os.environ | NODE_ENV, check=True, capture_output=True, text=True).stdout
+    with nodes(binary) as group, mock.patch.dict(os.environ, XDG_STATE_HOME=str(group.directory), TMPDIR=str(group.directory)):
+        node = group.start("node", "up", "--listen", "127.0.0.1", "--resource", "mark=1", *flags, env=NODE_ENV)
         try:
-            yield re.findall(r"mobula join (\S+)", banner)[0]
+            yield node.join_arguments()[1]
         finally:
             mobula.shutdown()
-            subprocess.run([binary, "down", "--address", directory], check=True, capture_output=True)
+        node.down()
 
 
 def seen_by_a_task() -> dict[str, str]:

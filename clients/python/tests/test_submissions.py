@@ -22,7 +22,7 @@ from typing import Any
 
 import pytest
 from support.eventually import SECONDS, eventually
-from support.http_nodes import Node, environment, nodes
+from support.nodes import Node, environment, nodes
 
 from mobula.job_submission import JobDetails, JobErrorType, JobStatus, JobSubmissionClient, JobType
 
@@ -544,9 +544,9 @@ def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) 
 
 
 @pytest.mark.slow
+@pytest.mark.usual_lease
 def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_or_accepted_them(binary: str, tmp_path: Path) -> None:
     with nodes(binary) as group:
-        group.lease = ""
         first = group.start("a", "up", "--listen", "127.0.0.1", "--resource", "a=1")
         second, _ = (group.start(name, *first.join_arguments(), "--control") for name in "bc")
         eventually(lambda: first.run("controlplane", "servers").stdout.count("voting") == 3, "three voters")

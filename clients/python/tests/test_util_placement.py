@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula.util import (
@@ -31,9 +31,7 @@ def group() -> Any:
     assert made.wait(60)
     yield made
     remove_placement_group(made)
-    deadline = time.monotonic() + 60
-    while mobula.available_resources().get("CPU", 0) < 4 and time.monotonic() < deadline:
-        time.sleep(0.01)
+    eventually(lambda: mobula.available_resources().get("CPU", 0) >= 4, "the release of the bundles")
 
 
 @mobula.remote

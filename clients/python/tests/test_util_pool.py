@@ -177,9 +177,7 @@ def test_values_go_to_the_process_that_is_free(pool: Pool, tmp_path: Path, name:
 def pid_after_the_others(folder: str, i: int) -> int:
     """Returns at once for all values but 0, whose call ends after theirs."""
     Path(folder, str(i)).touch()
-    deadline = time.monotonic() + 60
-    while i == 0 and len(os.listdir(folder)) < 10 and time.monotonic() < deadline:
-        time.sleep(0.001)
+    eventually(lambda: i != 0 or len(os.listdir(folder)) >= 10, "the other calls")
     return os.getpid()
 
 
@@ -278,11 +276,7 @@ def meet(folder: str, x: int) -> int:
     """Returns at once, but for two calls, each of which waits for the other."""
     if x in (400, 401):
         Path(folder, str(x)).touch()
-        deadline = time.monotonic() + 60
-        while not Path(folder, str(801 - x)).exists():
-            if time.monotonic() > deadline:
-                return -1
-            time.sleep(0.001)
+        eventually(Path(folder, str(801 - x)).exists, "the other call")
     return x
 
 

@@ -47,12 +47,9 @@ def text(**which: Any) -> str:
     return "".join(state.get_log(**which))
 
 
-def lines_of(want: str, **which: Any) -> str:
+def await_log(want: str, **which: Any) -> None:
     """Reads a log until it is what is wanted: what a worker prints comes a moment after its result."""
-    deadline = time.monotonic() + 60
-    while (have := text(**which)) != want and time.monotonic() < deadline:
-        time.sleep(0.01)
-    return have
+    eventually(lambda: text(**which) == want, lambda: f"the log {want!r}, which is {text(**which)!r}")
 
 
 def test_the_lines_of_a_task_are_found_by_its_id(node: None) -> None:
@@ -60,8 +57,8 @@ def test_the_lines_of_a_task_are_found_by_its_id(node: None) -> None:
     mobula.get(refs)
     for i, ref in enumerate(refs):
         task = ref.task_id().hex()
-        assert lines_of(f"out {i}\n", task_id=task) == f"out {i}\n"
-        assert lines_of(f"err {i}\n", task_id=task, suffix="err") == f"err {i}\n"
+        await_log(f"out {i}\n", task_id=task)
+        await_log(f"err {i}\n", task_id=task, suffix="err")
 
 
 def test_files_are_listed_by_what_they_are_of(node: None) -> None:
@@ -74,7 +71,7 @@ def test_files_are_listed_by_what_they_are_of(node: None) -> None:
     assert "node.log" in state.list_logs(node_id=here)["node"]
     assert state.list_logs(glob_filter="nothing*") == {}
     assert "node started" in text(filename="node.log", node_id=here)
-    assert lines_of("err 1\n", filename=files["worker_err"][0], tail=1) == "err 1\n"
+    await_log("err 1\n", filename=files["worker_err"][0], tail=1)
     assert text(pid=pid, tail=1).startswith("out")
 
 
@@ -84,7 +81,7 @@ def test_the_log_of_a_dead_actor_says_why(node: None) -> None:
     with pytest.raises(mobula.exceptions.RayActorError):
         mobula.get(actor.die.remote())
     actor_id = actor._actor_id.hex()
-    assert lines_of("hello\nlast words\n", actor_id=actor_id, tail=2) == "hello\nlast words\n"
+    await_log("hello\nlast words\n", actor_id=actor_id, tail=2)
     assert state.get_actor(actor_id).death_cause["actor_died_error_context"]["pid"] == pid
     (worker,) = eventually(lambda: [w for w in state.list_workers(limit=1000) if w.pid == pid and w.exit_type])
     assert (worker.is_alive, worker.exit_type) == (False, "USER_ERROR")
@@ -103,7 +100,7 @@ def test_a_task_whose_worker_died_has_a_log(node: None) -> None:
         mobula.get(ref)
     task = state.get_task(ref)
     assert (task.state, task.error_type) == ("FAILED", "WORKER_DIED")
-    assert lines_of("dying\n", task_id=task.task_id) == "dying\n"
+    await_log("dying\n", task_id=task.task_id)
     with pytest.raises(StateApiException, match="that is attempt 0"):
         text(task_id=task.task_id, attempt_number=3)
 
@@ -136,14 +133,14 @@ def test_calls_that_an_async_actor_runs_together_are_told_apart(node: None) -> N
     refs = [actor.say.remote(i) for i in range(4)]
     mobula.get(refs)
     for i, ref in enumerate(refs):
-        assert lines_of(f"{i}\n" * 20, task_id=ref.task_id().hex()) == f"{i}\n" * 20
+        await_log(f"{i}\n" * 20, task_id=ref.task_id().hex())
 
 
 def test_bytes_and_colours(node: None) -> None:
     actor = Talker.remote()
     mobula.get(actor.say.remote("\x1b[31mred\x1b[0m é"))
     which: dict[str, Any] = {"actor_id": actor._actor_id.hex(), "tail": 1}
-    assert lines_of("red é\n", filter_ansi_code=True, **which) == "red é\n"
+    await_log("red é\n", filter_ansi_code=True, **which)
     assert b"".join(state.get_log(encoding=None, **which)) == "\x1b[31mred\x1b[0m é\n".encode()
     with pytest.raises(UnicodeDecodeError):
         text(encoding="ascii", **which)

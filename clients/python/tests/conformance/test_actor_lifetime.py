@@ -9,8 +9,9 @@ import time
 import pytest
 import ray
 from ray.exceptions import ActorDiedError, RayActorError
+from support.eventually import eventually
 
-from .waiting import alive, wait_until
+from .waiting import alive
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -42,7 +43,7 @@ def released():
     pid = ray.get(actor.pid.remote())
     del actor
     gc.collect()
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_kill_fails_what_runs_and_what_waits():
@@ -59,7 +60,7 @@ def test_kill_ends_the_process():
     actor = Actor.remote()
     pid = ray.get(actor.pid.remote())
     ray.kill(actor)
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_kill_twice_is_fine():
@@ -69,7 +70,7 @@ def test_kill_twice_is_fine():
     ray.kill(actor)
     with pytest.raises(ActorDiedError):
         ray.get(actor.pid.remote(), timeout=60)
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_exit_actor_ends_after_the_call():
@@ -79,7 +80,7 @@ def test_exit_actor_ends_after_the_call():
         ray.get(actor.leave.remote())
     with pytest.raises(RayActorError):
         ray.get(actor.pid.remote())
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 @pytest.mark.parametrize("kind", ["threaded", "asyncio"])
@@ -110,9 +111,9 @@ def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind, t
 
     actor = (Threaded if kind == "threaded" else Asyncio).remote()
     running = actor.work.remote()
-    wait_until(lambda: ray.get(gate.waiters.remote()) == 1)
+    eventually(lambda: ray.get(gate.waiters.remote()) == 1)
     leaving, later = actor.leave.remote(), actor.work.remote()
-    wait_until(left.exists)
+    eventually(left.exists)
     assert ray.wait([running], timeout=0.3) == ([], [running])
     ray.get(gate.send.remote())
     assert ray.get(running, timeout=60) == "result"
@@ -161,7 +162,7 @@ def test_terminate_comes_after_what_was_called_before(tmp_path):
     before = actor.sleep.remote(0.2)
     actor.__ray_terminate__.remote()
     assert ray.get(before) == "slept"
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
     assert path.exists()
 
 
@@ -170,7 +171,7 @@ def test_an_actor_ends_when_its_last_handle_is_gone():
     pid = ray.get(actor.pid.remote())
     del actor
     gc.collect()
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_an_actor_out_of_scope_finishes_its_calls():
@@ -258,7 +259,7 @@ def test_what_runs_when_an_actor_ends(tmp_path, kind, how, seen):
     else:
         with pytest.raises(RayActorError):
             ray.get(actor.leave.remote())
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
     assert (path.read_text().splitlines() if path.exists() else []) == seen
 
 
@@ -276,7 +277,7 @@ def test_del_runs_last_when_an_actor_ends(tmp_path):
     pid = ray.get(actor.pid.remote())
     del actor
     gc.collect()
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
     assert path.exists()
 
 
@@ -291,7 +292,7 @@ def test_a_shutdown_that_fails_ends_the_actor_all_the_same():
     actor = ray.remote(num_cpus=0)(Failing).remote()
     pid = ray.get(actor.pid.remote())
     actor.__ray_terminate__.remote()
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_an_abstract_class_is_refused_where_it_is_decorated():

@@ -9,8 +9,7 @@ import pytest
 import ray
 from ray.exceptions import RayActorError
 from ray.util import list_named_actors
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -76,7 +75,7 @@ def test_name_is_free_again_after_the_end():
             return None
 
     made = []
-    wait_until(lambda: made.append(make()) or made[-1] is not None)
+    eventually(lambda: made.append(make()) or made[-1] is not None)
     assert ray.get(made[-1].get.remote()) == 2
 
 
@@ -128,7 +127,7 @@ def test_a_detached_actor_outlives_its_handles():
             return True
         return False
 
-    wait_until(gone)
+    eventually(gone)
 
 
 def test_a_named_actor_ends_with_its_last_handle():
@@ -144,4 +143,4 @@ def test_a_named_actor_ends_with_its_last_handle():
             return True
         return False
 
-    wait_until(gone)
+    eventually(gone)

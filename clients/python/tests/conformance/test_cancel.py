@@ -8,8 +8,7 @@ import time
 import pytest
 import ray
 from ray.exceptions import RayError, TaskCancelledError, WorkerCrashedError
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -28,7 +27,7 @@ def sleep():
 def test_running_task_is_interrupted(sleep, tmp_path):
     path = tmp_path / "begun"
     ref = sleep.remote(str(path))
-    wait_until(path.exists)
+    eventually(path.exists)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
         ray.get(ref, timeout=60)
@@ -48,11 +47,11 @@ def test_running_task_sees_keyboard_interrupt(tmp_path):
             raise
 
     ref = work.remote()
-    wait_until(begun.exists)
+    eventually(begun.exists)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
         ray.get(ref, timeout=60)
-    wait_until(seen.exists)
+    eventually(seen.exists)
 
 
 def test_what_a_task_returns_after_its_interrupt_is_its_result(tmp_path):
@@ -68,7 +67,7 @@ def test_what_a_task_returns_after_its_interrupt_is_its_result(tmp_path):
             return "cleaned up"
 
     ref = work.remote()
-    wait_until(begun.exists)
+    eventually(begun.exists)
     ray.cancel(ref)
     assert ray.get(ref, timeout=60) == "cleaned up"
 
@@ -76,7 +75,7 @@ def test_what_a_task_returns_after_its_interrupt_is_its_result(tmp_path):
 def test_forced_cancel_kills_the_worker(sleep, tmp_path):
     path = tmp_path / "begun"
     ref = sleep.remote(str(path))
-    wait_until(path.exists)
+    eventually(path.exists)
     ray.cancel(ref, force=True)
     with pytest.raises((TaskCancelledError, WorkerCrashedError)):
         ray.get(ref, timeout=60)
@@ -98,7 +97,7 @@ def test_task_that_waits_for_an_argument_is_dropped(signal):
 
 def test_task_that_waits_for_resources_is_dropped(sleep, tmp_path):
     hold = sleep.options(resources={"token": 2}).remote(str(tmp_path / "a"))
-    wait_until((tmp_path / "a").exists)
+    eventually((tmp_path / "a").exists)
     waiting = sleep.options(resources={"token": 2}).remote(str(tmp_path / "b"))
     ray.cancel(waiting)
     with pytest.raises(TaskCancelledError):
@@ -156,18 +155,18 @@ def test_children_are_cancelled_too(sleep, tmp_path):
         return ray.get(child.remote())
 
     ref = parent.remote()
-    wait_until(path.exists)
+    eventually(path.exists)
     ray.cancel(ref)
     with pytest.raises(RayError):
         ray.get(ref, timeout=60)
-    wait_until(ended.exists)
+    eventually(ended.exists)
 
 
 def test_pending_method_is_dropped(tmp_path):
     @ray.remote(num_cpus=0)
     class Actor:
         def sleep(self):
-            wait_until((tmp_path / "cancelled").exists)
+            eventually((tmp_path / "cancelled").exists)
             return "slept"
 
     actor = Actor.remote()
@@ -233,7 +232,7 @@ def test_running_sync_method_goes_on_and_can_look(tmp_path, threads):
 
     actor = Actor.remote()
     ref = actor.work.remote()
-    wait_until(begun.exists)
+    eventually(begun.exists)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
         ray.get(ref, timeout=60)
@@ -268,7 +267,7 @@ def test_cancelled_is_never_retried(tmp_path):
         return 1
 
     ref = work.remote()
-    wait_until(lambda: path.exists() and path.read_text())
+    eventually(lambda: path.exists() and path.read_text())
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
         ray.get(ref, timeout=60)
@@ -284,7 +283,7 @@ def test_worker_goes_on_after_an_interrupt(sleep, tmp_path):
     for i in range(3):
         path = tmp_path / str(i)
         ref = sleep.remote(str(path))
-        wait_until(path.exists)
+        eventually(path.exists)
         ray.cancel(ref)
         with pytest.raises(TaskCancelledError):
             ray.get(ref, timeout=60)

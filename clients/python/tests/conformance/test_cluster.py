@@ -11,9 +11,12 @@ import numpy as np
 import pytest
 import ray
 from ray.util import ActorPool
+from support.eventually import eventually
 
 from .nodes import NAMES, living, node_of, on, where
-from .waiting import alive, wait_until
+from .waiting import alive
+
+pytestmark = pytest.mark.usual_lease
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -29,7 +32,7 @@ def extra(cluster):
     yield node
     if node in cluster.list_all_nodes():
         cluster.remove_node(node)
-    wait_until(lambda: len(living()) == 3, timeout=60)
+    eventually(lambda: len(living()) == 3)
 
 
 @ray.remote
@@ -80,10 +83,7 @@ def test_tasks_that_wait_for_each_other_run_at_several_nodes(tmp_path):
     @ray.remote
     def meet(i):
         (tmp_path / str(i)).touch()
-        end = time.monotonic() + 60
-        while len(list(tmp_path.iterdir())) < 3:
-            assert time.monotonic() < end, "the others did not come"
-            time.sleep(0.01)
+        eventually(lambda: len(list(tmp_path.iterdir())) >= 3, "the other tasks")
         return ray.get_runtime_context().get_node_id()
 
     assert len(set(ray.get([meet.remote(i) for i in range(3)], timeout=60))) == 3
@@ -143,7 +143,7 @@ def test_an_actor_is_found_by_its_name(at):
             return True
         return False
 
-    wait_until(gone)
+    eventually(gone)
 
 
 def test_errors_and_their_kind_come_from_other_nodes():
@@ -174,13 +174,13 @@ def test_what_no_node_can_run_waits_for_one_that_can(cluster):
     node = cluster.add_node(num_cpus=1, resources={"late": 1})
     assert ray.get(waits, timeout=60) == node.node_id
     cluster.remove_node(node)
-    wait_until(lambda: len(living()) == 3)
+    eventually(lambda: len(living()) == 3)
 
 
 def test_a_removed_node_is_dead(cluster, extra):
     assert len(living()) == 4
     cluster.remove_node(extra)
-    wait_until(lambda: len(living()) == 3)
+    eventually(lambda: len(living()) == 3)
     (row,) = (node for node in ray.nodes() if node["NodeID"] == extra.node_id)
     assert not row["Alive"]
     assert "extra" not in ray.cluster_resources()
@@ -199,7 +199,7 @@ def test_a_task_runs_again_when_its_node_is_lost(cluster, extra, tmp_path):
         return ray.get_runtime_context().get_node_id()
 
     task = hang_once.remote()
-    wait_until(begun.exists, timeout=60)
+    eventually(begun.exists)
     cluster.remove_node(extra, allow_graceful=False)
     other = cluster.add_node(num_cpus=1, resources={"spare": 1})
     assert ray.get(task, timeout=60) == other.node_id
@@ -213,7 +213,7 @@ def test_a_task_without_retries_fails_with_its_node(cluster, extra, tmp_path):
         time.sleep(1000)
 
     task = hang.options(**on("extra")).remote(tmp_path / "begun")
-    wait_until((tmp_path / "begun").exists, timeout=60)
+    eventually((tmp_path / "begun").exists)
     cluster.remove_node(extra, allow_graceful=False)
     with pytest.raises(ray.exceptions.RayError):
         ray.get(task, timeout=60)
@@ -227,7 +227,7 @@ def test_an_actor_restarts_at_another_node(cluster, extra):
     assert ray.get(counter.add.remote(5)) == 5
     nodes = {node.node_id: node for node in (extra, other)}
     cluster.remove_node(nodes.pop(first), allow_graceful=False)
-    wait_until(lambda: not alive(pid), timeout=60)
+    eventually(lambda: not alive(pid))
     (second,) = nodes
     assert ray.get(counter.node.remote(), timeout=60) == second
     assert ray.get(counter.add.remote(), timeout=60) == 1
@@ -263,7 +263,7 @@ def test_an_actor_without_restarts_dies_with_its_node(cluster, extra):
     counter = Counter.options(**on("extra")).remote()
     pid = ray.get(counter.pid.remote(), timeout=60)
     cluster.remove_node(extra, allow_graceful=False)
-    wait_until(lambda: not alive(pid), timeout=60)
+    eventually(lambda: not alive(pid))
     with pytest.raises(ray.exceptions.RayActorError):
         ray.get(counter.add.remote(), timeout=60)
 

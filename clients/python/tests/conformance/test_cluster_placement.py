@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 
 import pytest
 import ray
@@ -16,16 +15,17 @@ from ray.util.scheduling_strategies import (
     NotIn,
     PlacementGroupSchedulingStrategy,
 )
+from support.eventually import eventually
 
 from .nodes import NAMES, living, node_of, on, where
-from .waiting import alive, call_until_it_raises, wait_until
+from .waiting import alive, call_until_it_raises
 
-pytestmark = pytest.mark.usefixtures("nodes")
+pytestmark = [pytest.mark.usual_lease, pytest.mark.usefixtures("nodes")]
 
 
 @pytest.fixture(autouse=True)
 def all_free(nodes):
-    wait_until(lambda: ray.available_resources().get("CPU") == 3)
+    eventually(lambda: ray.available_resources().get("CPU") == 3)
 
 
 @pytest.fixture
@@ -66,9 +66,9 @@ def test_a_group_has_bundles_at_all_nodes(group, strategy):
     assert made.wait(60)
     ray.get(made.ready(), timeout=60)
     assert len(set(places(made))) == 3
-    wait_until(lambda: ray.available_resources().get("CPU", 0) == 0)
+    eventually(lambda: ray.available_resources().get("CPU", 0) == 0)
     remove_placement_group(made)
-    wait_until(lambda: ray.available_resources().get("CPU") == 3)
+    eventually(lambda: ray.available_resources().get("CPU") == 3)
 
 
 def test_strict_pack_needs_one_node(group):
@@ -86,7 +86,7 @@ def test_strict_spread_waits_for_another_node(nodes, group):
     assert len(set(places(made))) == 4
     remove_placement_group(made)
     nodes.remove_node(node)
-    wait_until(lambda: len(living()) == 3)
+    eventually(lambda: len(living()) == 3)
 
 
 def test_tasks_and_actors_run_where_their_bundles_are(group):
@@ -129,7 +129,7 @@ def test_removal_ends_what_runs_in_a_bundle_elsewhere(group):
     for actor in actors:
         with pytest.raises(ray.exceptions.RayError):
             call_until_it_raises(lambda actor=actor: ray.get(actor.node.remote(), timeout=60))
-    wait_until(lambda: not any(map(alive, pids)))
+    eventually(lambda: not any(map(alive, pids)))
     assert placement_group_table(made)["state"] == "REMOVED"
 
 
@@ -148,7 +148,7 @@ def test_a_group_is_used_from_another_node(group):
 
     at = places(made)
     assert ray.get(use.options(**on("left")).remote(made), timeout=60) == (at, at)
-    wait_until(lambda: placement_group_table(made)["state"] == "REMOVED")
+    eventually(lambda: placement_group_table(made)["state"] == "REMOVED")
 
 
 def test_a_group_is_made_and_removed_at_another_node():
@@ -171,12 +171,12 @@ def test_a_bundle_of_a_lost_node_gets_another_one(nodes, group):
     (lost,) = (node for node in spare if node.node_id == first)
     (other,) = (node for node in spare if node.node_id != first)
     nodes.remove_node(lost, allow_graceful=False)
-    wait_until(lambda: placement_group_table(made)["state"] == "CREATED" and places(made)[1] == other.node_id, timeout=60)
+    eventually(lambda: placement_group_table(made)["state"] == "CREATED" and places(made)[1] == other.node_id)
     task = where.options(num_cpus=0, resources={"spare": 0.1}, scheduling_strategy=within(made, 1)).remote()
     assert ray.get(task, timeout=60) == other.node_id
     remove_placement_group(made)
     nodes.remove_node(other)
-    wait_until(lambda: len(living()) == 3)
+    eventually(lambda: len(living()) == 3)
 
 
 def test_many_groups_one_after_the_other():
@@ -213,7 +213,7 @@ def test_affinity_to_a_node_that_is_gone(nodes):
     strategies = [NodeAffinitySchedulingStrategy(node.node_id, soft=soft) for soft in (False, True)]
     assert ray.get([where.options(scheduling_strategy=s).remote() for s in strategies], timeout=60) == [node.node_id] * 2
     nodes.remove_node(node)
-    wait_until(lambda: len(living()) == 3)
+    eventually(lambda: len(living()) == 3)
     with pytest.raises(ray.exceptions.TaskUnschedulableError):
         ray.get(where.options(scheduling_strategy=strategies[0]).remote(), timeout=60)
     assert ray.get(where.options(scheduling_strategy=strategies[1]).remote(), timeout=60) in {node["NodeID"] for node in living()}
@@ -235,10 +235,7 @@ def test_spread_tasks_run_at_all_nodes(tmp_path):
     @ray.remote(num_cpus=0, scheduling_strategy="SPREAD")
     def meet(i):
         (tmp_path / str(i)).touch()
-        end = time.monotonic() + 60
-        while len(list(tmp_path.iterdir())) < 6:
-            assert time.monotonic() < end, "the others did not come"
-            time.sleep(0.01)
+        eventually(lambda: len(list(tmp_path.iterdir())) >= 6, "the other tasks")
         return ray.get_runtime_context().get_node_id()
 
     assert len(set(ray.get([meet.remote(i) for i in range(6)], timeout=60))) == 3
@@ -282,7 +279,7 @@ def test_the_stores_of_all_nodes_count_and_fill_up():
     assert ray.cluster_resources()["object_store_memory"] == sum(stores)
     block = ray.remote(lambda: bytes(20 << 20)).options(resources={"left": 1}).remote()
     assert len(ray.get(block, timeout=60)) == 20 << 20
-    wait_until(lambda: 0 < ray.available_resources()["object_store_memory"] <= sum(stores) - (20 << 20))
+    eventually(lambda: 0 < ray.available_resources()["object_store_memory"] <= sum(stores) - (20 << 20))
 
 
 def test_resources_add_up_and_come_back():
@@ -294,7 +291,7 @@ def test_resources_add_up_and_come_back():
         have = ray.available_resources()
         return have.get("CPU", 0), have.get("left", 0), have.get("right", 0)
 
-    wait_until(lambda: free() == (1, 0, 0))
+    eventually(lambda: free() == (1, 0, 0))
     for actor in actors:
         ray.kill(actor)
-    wait_until(lambda: free() == (3, 1, 1))
+    eventually(lambda: free() == (3, 1, 1))

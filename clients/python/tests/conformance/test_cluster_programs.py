@@ -15,10 +15,11 @@ import pytest
 import ray
 from ray.exceptions import GetTimeoutError, RayActorError, RayError, TaskCancelledError, WorkerCrashedError
 from ray.util.queue import Queue
+from support.eventually import eventually
 
 from .conftest import BACKEND
 from .nodes import NAMES, living, node_of, on, where
-from .waiting import alive, wait_until
+from .waiting import alive
 
 pytestmark = pytest.mark.usefixtures("nodes")
 
@@ -187,17 +188,17 @@ def test_get_with_a_timeout(tmp_path):
 def test_cancel_of_a_task_that_runs_elsewhere(tmp_path, force):
     begun = tmp_path / "begun"
     ref = sleep.options(**on("left")).remote(begun)
-    wait_until(begun.exists)
+    eventually(begun.exists)
     ray.cancel(ref, force=force)
     with pytest.raises((TaskCancelledError, WorkerCrashedError) if force else TaskCancelledError):
         ray.get(ref, timeout=60)
     if force:
-        wait_until(lambda: not alive(int(begun.read_text())))
+        eventually(lambda: not alive(int(begun.read_text())))
 
 
 def test_cancel_of_a_task_that_waits_elsewhere(tmp_path):
     first = sleep.options(**on("left", 0.6)).remote(tmp_path / "first")
-    wait_until((tmp_path / "first").exists)
+    eventually((tmp_path / "first").exists)
     second = sleep.options(**on("left", 0.6)).remote(tmp_path / "second")
     ray.cancel(second)
     with pytest.raises(TaskCancelledError):
@@ -216,23 +217,23 @@ def test_cancel_reaches_children_at_other_nodes(tmp_path):
         return ray.get(sleep.options(**on("right", 0.6)).remote(begun))
 
     ref = parent.options(**on("left")).remote()
-    wait_until(begun.exists)
+    eventually(begun.exists)
     ray.cancel(ref)
     with pytest.raises(RayError):
         ray.get(ref, timeout=60)
-    wait_until(lambda: ray.available_resources().get("right", 0) > 0.8)
+    eventually(lambda: ray.available_resources().get("right", 0) > 0.8)
 
 
 def test_kill_of_an_actor_elsewhere(tmp_path):
     counter = Counter.options(**on("left")).remote()
     pid = ray.get(counter.pid.remote(), timeout=60)
     waits = counter.sleep.remote(tmp_path / "begun")
-    wait_until((tmp_path / "begun").exists)
+    eventually((tmp_path / "begun").exists)
     ray.kill(counter)
     for ref in (waits, counter.add.remote()):
         with pytest.raises(RayActorError):
             ray.get(ref, timeout=60)
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_kill_of_an_actor_that_restarts():
@@ -240,7 +241,7 @@ def test_kill_of_an_actor_that_restarts():
     pid = ray.get(counter.pid.remote(), timeout=60)
     assert ray.get(counter.add.remote(5)) == 5
     ray.kill(counter, no_restart=False)
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
     assert ray.get(counter.add.remote(), timeout=60) == 1
     assert ray.get(counter.node.remote()) == node_of("right")
 
@@ -249,7 +250,7 @@ def test_actors_end_with_their_handles():
     counters = [Counter.options(**on(name)).remote() for name in NAMES]
     pids = ray.get([counter.pid.remote() for counter in counters], timeout=60)
     del counters
-    wait_until(lambda: not any(map(alive, pids)), timeout=60)
+    eventually(lambda: not any(map(alive, pids)))
 
 
 def test_async_actors():
@@ -430,7 +431,7 @@ def test_a_detached_actor_outlives_its_program(drivers):
     ray.kill(store)
     with pytest.raises(RayActorError):
         ray.get(store.add.remote("d"), timeout=60)
-    wait_until(lambda: not ray.util.list_named_actors(all_namespaces=True))
+    eventually(lambda: not ray.util.list_named_actors(all_namespaces=True))
 
 
 def test_what_a_program_left_running_elsewhere_ends_when_it_is_interrupted(drivers, tmp_path):
@@ -456,13 +457,13 @@ def test_what_a_program_left_running_elsewhere_ends_when_it_is_interrupted(drive
         """,
         tmp_path,
     )
-    wait_until(lambda: (tmp_path / "task").exists() and (tmp_path / "actor").exists(), timeout=60)
+    eventually(lambda: (tmp_path / "task").exists() and (tmp_path / "actor").exists())
     pids = [int((tmp_path / name).read_text()) for name in ("task", "actor")]
     driver.send_signal(signals.SIGINT)
     _, errors = driver.communicate(timeout=60)
     assert driver.returncode != 0 and "KeyboardInterrupt" in errors
-    wait_until(lambda: not any(map(alive, pids)), timeout=60)
-    wait_until(lambda: ray.available_resources().get("right", 0) > 0.8)
+    eventually(lambda: not any(map(alive, pids)))
+    eventually(lambda: ray.available_resources().get("right", 0) > 0.8)
 
 
 def test_what_a_killed_program_left_running_elsewhere_ends(drivers, tmp_path):
@@ -481,11 +482,11 @@ def test_what_a_killed_program_left_running_elsewhere_ends(drivers, tmp_path):
         """,
         tmp_path / "begun",
     )
-    wait_until((tmp_path / "begun").exists, timeout=60)
+    eventually((tmp_path / "begun").exists)
     pid = int((tmp_path / "begun").read_text())
     driver.kill()
-    wait_until(lambda: not alive(pid), timeout=60)
-    wait_until(lambda: ray.available_resources().get("left", 0) > 0.8)
+    eventually(lambda: not alive(pid))
+    eventually(lambda: ray.available_resources().get("left", 0) > 0.8)
 
 
 def test_programs_share_the_nodes_at_once(drivers):

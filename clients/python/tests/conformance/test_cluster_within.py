@@ -6,9 +6,9 @@ import pytest
 import ray
 from ray.util import placement_group, remove_placement_group
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
+from support.eventually import eventually
 
 from .nodes import NAMES, node_of, on, where
-from .waiting import wait_until
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -55,7 +55,7 @@ def test_named_actors_are_listed_at_every_node(at):
     assert {(a["namespace"], a["name"]) for a in everywhere} == {("cluster", "listed"), ("another", "elsewhere")}
     ray.kill(actor)
     ray.kill(other)
-    wait_until(lambda: not ray.util.list_named_actors(all_namespaces=True))
+    eventually(lambda: not ray.util.list_named_actors(all_namespaces=True))
 
 
 def _use(group):

@@ -22,8 +22,7 @@ from ray.exceptions import (
     WorkerCrashedError,
 )
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -140,7 +139,7 @@ def test_unavailable_says_so():
     e = raised(actor.end.remote(), ActorUnavailableError)
     assert f"The actor {actor._actor_id.hex()} is unavailable" in str(e)
     assert e.actor_id == actor._actor_id.hex()
-    wait_until(lambda: _works(actor))
+    eventually(lambda: _works(actor))
 
 
 def _works(actor):

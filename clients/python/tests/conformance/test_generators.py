@@ -9,8 +9,7 @@ import time
 import pytest
 import ray
 from ray import ObjectRefGenerator
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 pytestmark = [pytest.mark.usefixtures("cluster"), pytest.mark.filterwarnings("ignore:num_returns='dynamic'")]
 
@@ -109,7 +108,7 @@ def test_backpressure_pauses_the_generator(tmp_path):
             yield i
 
     stream = make.remote(path)
-    wait_until(lambda: os.path.exists(path) and os.path.getsize(path) >= 2)
+    eventually(lambda: os.path.exists(path) and os.path.getsize(path) >= 2)
     time.sleep(0.3)
     assert os.path.getsize(path) <= 3
     assert [ray.get(ref) for ref in stream] == list(range(8))
@@ -128,7 +127,7 @@ def test_a_generator_that_is_dropped_lets_its_producer_end(tmp_path):
     stream = make.remote(path)
     assert ray.get(next(stream)) == 0
     del stream
-    wait_until(lambda: os.path.getsize(path) == 8)
+    eventually(lambda: os.path.getsize(path) == 8)
 
 
 def test_paused_generators_of_an_async_actor_keep_no_other_out():
@@ -306,7 +305,7 @@ def test_a_number_of_returns_takes_that_many_items(method):
 
 def test_next_ready_and_is_finished():
     stream = count.remote(2)
-    wait_until(stream.next_ready)
+    eventually(stream.next_ready)
     assert not stream.is_finished()
     assert [ray.get(ref) for ref in stream] == [0, 1]
     assert stream.is_finished()

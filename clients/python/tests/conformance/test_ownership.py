@@ -9,8 +9,9 @@ import time
 import pytest
 import ray
 from ray.exceptions import RayActorError, RayError
+from support.eventually import eventually
 
-from .waiting import alive, wait_until
+from .waiting import alive
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -76,7 +77,7 @@ def test_an_actor_made_by_a_task_ends_with_its_handles():
         return ray.get(child.pid.remote())
 
     pid = ray.get(make.remote())
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 def test_an_actor_whose_handle_a_task_returns_lives():
@@ -93,7 +94,7 @@ def end(actor):
     """Kills an actor and waits until its process has ended."""
     pid = ray.get(actor.__ray_call__.remote(lambda _: os.getpid()))
     ray.kill(actor)
-    wait_until(lambda: not alive(pid))
+    eventually(lambda: not alive(pid))
 
 
 @pytest.mark.mobula_only("Ray kills an actor with the process that made it, whoever still has a handle")
@@ -136,7 +137,7 @@ def test_fire_and_forget(tmp_path):
 
     touch.remote()
     gc.collect()
-    wait_until(path.exists)
+    eventually(path.exists)
 
 
 def test_children_go_on_when_their_parent_has_returned(tmp_path):

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 import ray
 from ray.exceptions import RayActorError, WorkerCrashedError
+from support.eventually import eventually
 
-from .waiting import call_until_it_raises, wait_until
+from .waiting import call_until_it_raises
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -196,7 +197,7 @@ def test_method_without_retries_fails_while_the_actor_lives_on(tmp_path, begin):
         except RayActorError:
             return False
 
-    wait_until(restarted)
+    eventually(restarted)
     assert attempts(tmp_path / "count") == 1
 
 
@@ -256,7 +257,7 @@ def test_kill_with_restart_uses_one_up():
         except RayActorError:
             return False
 
-    wait_until(another)
+    eventually(another)
     ray.kill(actor)
     with pytest.raises(RayActorError):
         call_until_it_raises(lambda: ray.get(actor.pid.remote()))

@@ -7,6 +7,7 @@ import os
 
 import pytest
 import ray
+from support.eventually import eventually
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -117,9 +118,7 @@ def test_cluster_resources():
 
 
 def test_available_resources_follow_what_runs(signal):
-    from .waiting import wait_until
-
-    wait_until(lambda: ray.available_resources().get("CPU") == 4)
+    eventually(lambda: ray.available_resources().get("CPU") == 4)
     gate = signal()
 
     @ray.remote(num_cpus=3, resources={"token": 2})
@@ -133,10 +132,10 @@ def test_available_resources_follow_what_runs(signal):
 
     holder = Holder.remote()
     ray.get(holder.f.remote())
-    wait_until(lambda: ray.available_resources().get("CPU") == 1)
+    eventually(lambda: ray.available_resources().get("CPU") == 1)
     assert ray.available_resources().get("token", 0) == 0
     ray.kill(holder)
-    wait_until(lambda: ray.available_resources().get("CPU") == 4)
+    eventually(lambda: ray.available_resources().get("CPU") == 4)
 
 
 def test_gpu_ids_without_gpus():

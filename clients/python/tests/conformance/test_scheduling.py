@@ -9,15 +9,16 @@ import ray
 from ray.exceptions import RayError
 from ray.util import get_current_placement_group, get_placement_group, placement_group, placement_group_table, remove_placement_group
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
+from support.eventually import eventually
 
-from .waiting import call_until_it_raises, wait_until
+from .waiting import call_until_it_raises
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
 
 @pytest.fixture(autouse=True)
 def all_free(cluster):
-    wait_until(lambda: ray.available_resources().get("CPU") == 4)
+    eventually(lambda: ray.available_resources().get("CPU") == 4)
 
 
 @pytest.fixture
@@ -63,9 +64,9 @@ def test_strict_spread_needs_several_nodes(group):
 def test_group_reserves_what_it_has(group):
     made = group([{"CPU": 3}])
     assert made.wait(60)
-    wait_until(lambda: ray.available_resources().get("CPU") == 1)
+    eventually(lambda: ray.available_resources().get("CPU") == 1)
     remove_placement_group(made)
-    wait_until(lambda: ray.available_resources().get("CPU") == 4)
+    eventually(lambda: ray.available_resources().get("CPU") == 4)
 
 
 def test_task_in_a_bundle(group):
@@ -183,7 +184,7 @@ def test_table(group):
     assert set(row["bundles_to_node_id"].values()) == {ray.get_runtime_context().get_node_id()}
     assert made.id.hex() in placement_group_table()
     remove_placement_group(made)
-    wait_until(lambda: placement_group_table(made).get("state") == "REMOVED")
+    eventually(lambda: placement_group_table(made).get("state") == "REMOVED")
 
 
 def test_group_can_be_sent(group):

@@ -9,8 +9,7 @@ import time
 import pytest
 import ray
 from ray.util import state
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -38,7 +37,7 @@ class Actor:
 def test_actors():
     actor = Actor.options(name="seen").remote()
     ray.get(actor.f.remote())
-    wait_until(lambda: any(row.name == "seen" and row.state == "ALIVE" for row in state.list_actors()))
+    eventually(lambda: any(row.name == "seen" and row.state == "ALIVE" for row in state.list_actors()))
     (row,) = state.list_actors(filters=[("name", "=", "seen")])
     assert row["class_name"] == row.class_name == "Actor"
     assert row.actor_id == actor._actor_id.hex()
@@ -46,7 +45,7 @@ def test_actors():
     assert state.get_actor(id=row.actor_id).state == "ALIVE"
     assert all(row.name != "seen" for row in state.list_actors(filters=[("name", "!=", "seen")]))
     ray.kill(actor)
-    wait_until(lambda: state.get_actor(id=row.actor_id).state == "DEAD")
+    eventually(lambda: state.get_actor(id=row.actor_id).state == "DEAD")
 
 
 def test_tasks():
@@ -66,8 +65,8 @@ def test_tasks():
     def rows(name):
         return [row for row in state.list_tasks(limit=1000) if row.name.endswith(name)]
 
-    wait_until(lambda: len(rows("listed")) == 3 and all(row.state == "FINISHED" for row in rows("listed")))
-    wait_until(lambda: [row.state for row in rows("failed")] == ["FAILED"])
+    eventually(lambda: len(rows("listed")) == 3 and all(row.state == "FINISHED" for row in rows("listed")))
+    eventually(lambda: [row.state for row in rows("failed")] == ["FAILED"])
     row = state.get_task(refs[0].task_id().hex())
     assert row.state == "FINISHED"
 
@@ -75,7 +74,7 @@ def test_tasks():
 def test_running_tasks_can_be_filtered():
     actor = Actor.remote()
     ref = actor.wait.remote()
-    wait_until(lambda: any("wait" in row.name for row in state.list_tasks(filters=[("state", "=", "RUNNING")])))
+    eventually(lambda: any("wait" in row.name for row in state.list_tasks(filters=[("state", "=", "RUNNING")])))
     ray.kill(actor)
     del ref
 
@@ -90,18 +89,18 @@ def test_nodes():
 def test_workers_and_jobs():
     ray.get(Actor.remote().f.remote())
     assert state.list_workers()
-    wait_until(lambda: len(state.list_jobs()) >= 1)
+    eventually(lambda: len(state.list_jobs()) >= 1)
 
 
 def test_objects():
     ref = ray.put(b"x" * 500_000)
-    wait_until(lambda: any(row.object_id == ref.hex() for row in state.list_objects(limit=1000)))
+    eventually(lambda: any(row.object_id == ref.hex() for row in state.list_objects(limit=1000)))
 
 
 def test_placement_groups():
     group = ray.util.placement_group([{"CPU": 1}], name="listed group")
     group.wait(60)
-    wait_until(lambda: [row.state for row in state.list_placement_groups() if row.name == "listed group"] == ["CREATED"])
+    eventually(lambda: [row.state for row in state.list_placement_groups() if row.name == "listed group"] == ["CREATED"])
     ray.util.remove_placement_group(group)
 
 
@@ -125,7 +124,7 @@ def test_impossible_filters_are_refused():
 def test_limit():
     actors = [Actor.remote() for _ in range(3)]
     ray.get([a.f.remote() for a in actors])
-    wait_until(lambda: len(state.list_actors()) >= 3)
+    eventually(lambda: len(state.list_actors()) >= 3)
     assert len(state.list_actors(limit=2)) == 2
 
 
@@ -135,7 +134,7 @@ def test_tasks_are_remembered_without_their_refs():
         return 1
 
     ray.get([forgotten.remote() for _ in range(3)])
-    wait_until(lambda: [row.state for row in state.list_tasks(limit=1000) if row.name == "forgotten"] == ["FINISHED"] * 3)
+    eventually(lambda: [row.state for row in state.list_tasks(limit=1000) if row.name == "forgotten"] == ["FINISHED"] * 3)
     assert any(event["ph"] == "X" and event["dur"] > 0 for event in ray.timeline())
 
 
@@ -164,14 +163,14 @@ def test_the_log_of_an_actor():
     actor = Talker.remote()
     ray.get(actor.say.remote("hello"))
     actor_id = actor._actor_id.hex()
-    wait_until(lambda: "hello\n" in log(actor_id=actor_id))
-    wait_until(lambda: "err hello\n" in log(actor_id=actor_id, suffix="err"))
+    eventually(lambda: "hello\n" in log(actor_id=actor_id))
+    eventually(lambda: "err hello\n" in log(actor_id=actor_id, suffix="err"))
     assert "err hello" not in log(actor_id=actor_id)
     ray.get([actor.say.remote(i) for i in range(5)])
-    wait_until(lambda: log(actor_id=actor_id, tail=2) == "3\n4\n")
+    eventually(lambda: log(actor_id=actor_id, tail=2) == "3\n4\n")
     with pytest.raises(ray.exceptions.RayActorError):
         ray.get(actor.die.remote())
-    wait_until(lambda: log(actor_id=actor_id).endswith("4\nlast words\n"))
+    eventually(lambda: log(actor_id=actor_id).endswith("4\nlast words\n"))
 
 
 def test_the_log_of_a_task():
@@ -182,14 +181,14 @@ def test_the_log_of_a_task():
     refs = [talk.remote(i) for i in range(3)]
     ray.get(refs)
     for i, ref in enumerate(refs):
-        wait_until(lambda i=i, ref=ref: log(task_id=ref.task_id().hex()) == f"x is {i}\n")
+        eventually(lambda i=i, ref=ref: log(task_id=ref.task_id().hex()) == f"x is {i}\n")
 
 
 def test_log_files():
     pid = ray.get(Talker.remote().say.remote("to a file"))
     node = ray.get_runtime_context().get_node_id()
-    wait_until(lambda: "to a file\n" in log(pid=pid, node_id=node))
-    wait_until(lambda: "err to a file\n" in log(pid=pid, node_id=node, suffix="err"))
+    eventually(lambda: "to a file\n" in log(pid=pid, node_id=node))
+    eventually(lambda: "err to a file\n" in log(pid=pid, node_id=node, suffix="err"))
     files = state.list_logs(node_id=node)
     (name,) = [name for name in files["worker_out"] if name.endswith(f"-{pid}.out")]
     assert name.startswith("worker-")
@@ -230,7 +229,7 @@ def test_details_of_a_task():
     def found():
         return state.list_tasks(detail=True, filters=[("task_id", "=", ref.task_id().hex())])
 
-    wait_until(lambda: [(row.state, bool(row.start_time_ms)) for row in found()] == [("FAILED", True)])
+    eventually(lambda: [(row.state, bool(row.start_time_ms)) for row in found()] == [("FAILED", True)])
     (row,) = found()
     assert (row.error_type, row.language, row.type) == ("TASK_EXECUTION_EXCEPTION", "PYTHON", "NORMAL_TASK")
     assert row.creation_time_ms <= row.start_time_ms <= row.end_time_ms

@@ -9,8 +9,7 @@ import time
 
 import pytest
 from ray.util.multiprocessing import Pool
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -124,7 +123,7 @@ def test_processes_callbacks(processes):
     processes.apply_async(square, (2,), callback=seen.append).get(timeout=60)
     processes.map_async(square, [1, 2], callback=seen.append).get(timeout=60)
     processes.apply_async(bad, (2,), callback=seen.append, error_callback=seen.append)
-    wait_until(lambda: len(seen) == 3)
+    eventually(lambda: len(seen) == 3)
     assert seen[:2] == [4, [1, 4]]
     assert "no 2" in str(seen[2])
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 import ray
 from ray.util.scheduling_strategies import DoesNotExist, Exists, In, NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, NotIn
-
-from .waiting import wait_until
+from support.eventually import eventually
 
 
 @pytest.fixture(scope="module")
@@ -130,13 +129,13 @@ def test_a_bundle_at_an_address(where):
     group = ray.util.placement_group([{"CPU": 1, f"node:{ray.util.get_node_ip_address()}": 0.01}])
     assert group.wait(60)
     ray.util.remove_placement_group(group)
-    wait_until(lambda: ray.available_resources().get("CPU") == 2)
+    eventually(lambda: ray.available_resources().get("CPU") == 2)
 
 
 def test_addresses_of_nodes(where):
     (node,) = ray.nodes()
     address = ray.util.get_node_ip_address()
-    wait_until(lambda: ray.available_resources().get(f"node:{address}") == 1)
+    eventually(lambda: ray.available_resources().get(f"node:{address}") == 1)
     assert node["NodeManagerAddress"] == address == ray._private.services.get_node_ip_address()
     for resources in (node["Resources"], ray.cluster_resources(), ray.available_resources()):
         assert resources[f"node:{address}"] == 1.0
@@ -200,4 +199,4 @@ def test_tables_of_the_private_state(where):
     assert state.total_resources_per_node() == {ray.get_runtime_context().get_node_id(): ray.cluster_resources()}
     assert len(state.workers()) >= 1
     ray.kill(actor)
-    wait_until(lambda: state.actors(actor._actor_id.hex())["State"] == "DEAD")
+    eventually(lambda: state.actors(actor._actor_id.hex())["State"] == "DEAD")

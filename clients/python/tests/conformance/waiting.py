@@ -1,17 +1,10 @@
-"""Waiting for what becomes true by itself, and looking at processes."""
+"""Helps tests to wait for the death of an actor or a process."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
-
-def wait_until(condition: Callable[[], object], timeout: float = 60) -> None:
-    """Asks until the condition holds. Raises AssertionError after ``timeout`` seconds."""
-    end = time.monotonic() + timeout
-    while not condition():
-        assert time.monotonic() < end, "it did not become true in time"
-        time.sleep(0.02)
+from support.eventually import eventually
 
 
 def call_until_it_raises(call: Callable[[], object]) -> None:
@@ -21,7 +14,7 @@ def call_until_it_raises(call: Callable[[], object]) -> None:
         call()
         return False
 
-    wait_until(never)
+    eventually(never)
 
 
 def alive(pid: int) -> bool:

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import http_nodes
 from support.eventually import SECONDS
+from support.nodes import environment, nodes
 
 import mobula
 from mobula import data, serve, train, tune
@@ -21,9 +21,9 @@ UNSHARED = "/proc/self/cwd"
 
 @pytest.fixture(autouse=True, scope="module")
 def _remote(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    with http_nodes.nodes(binary) as group, pytest.MonkeyPatch.context() as patch:
+    with nodes(binary) as group, pytest.MonkeyPatch.context() as patch:
         head = group.start("head", "up", env={"MOBULA_PYTHON": sys.executable})
-        for name in os.environ.keys() - http_nodes.environment().keys():
+        for name in os.environ.keys() - environment().keys():
             patch.delenv(name)
         patch.setenv("RAY_AUTH_TOKEN", head.token)
         patch.setenv("MOBULA_PRELOAD", "")

@@ -3,3 +3,9 @@
 ``program`` generates the steps. ``sequential`` computes their values without Mobula, and ``remote`` runs them on a ``cluster``.
 ``guarantees`` says which errors are acceptable, ``baseline`` looks for leaks, and ``rounds`` puts these parts together.
 """
+
+import sys
+from pathlib import Path
+
+# Under "python -m tests.random_programs", there is no pytest to put the package support on the path.
+sys.path.append(str(Path(__file__).resolve().parents[1]))

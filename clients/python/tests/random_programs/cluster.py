@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import itertools
-import json
 import os
-import subprocess
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+
+from support import nodes
 
 from .network import Loopback
 from .steps import HOME, SLOTS
@@ -22,53 +20,13 @@ TIMEOUT_S = 60
 _STORE_BYTES = 16 << 20
 
 
-def until(condition: Callable[[], object], what: str) -> None:
-    """Polls until a condition is true."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {TIMEOUT_S} s until {what}")
-        time.sleep(0.02)
+class Node(nodes.Node):
+    """A node in a slot. It remembers what it used at its start, so that a leak can be detected."""
 
-
-class Node:
-    """One process of a node. Its output is appended to a file beside its directory."""
-
-    def __init__(self, slot: str, binary: str, command: list[str], directory: Path) -> None:
-        self.slot, self.binary, self.directory = slot, binary, directory
-        self._output = directory.with_suffix(".log")
-        with self._output.open("ab") as output:
-            self._start = output.tell()
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        try:
-            until(lambda: "Mobula is ready" in self.log() or self.process.poll() is not None, f"{directory.name} is ready")
-            if self.process.poll() is not None:
-                raise RuntimeError(f"{directory.name} did not start: {self.log()}")
-        except BaseException:
-            self.kill()
-            raise
-        self.id: str = json.loads((directory / "node").read_text())["node"]
+    def __init__(self, slot: str, binary: str, directory: Path, *arguments: str, prefix: list[str]) -> None:
+        super().__init__(binary, directory, *arguments, prefix=prefix)
+        self.slot = slot
         self.first_descriptors, self.first_resident_bytes = len(self.descriptors()), self.resident_bytes()
-
-    def log(self) -> str:
-        """Returns the output of this process."""
-        return self._output.read_bytes()[self._start :].decode(errors="replace")
-
-    def kill(self) -> None:
-        """Kills the process, unless it has exited."""
-        self.process.kill()
-        self.process.wait()
-
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Runs a command of the mobula program at this node."""
-        return subprocess.run([self.binary, *words, f"--address={self.directory}"], capture_output=True, text=True, timeout=2 * TIMEOUT_S)
-
-    def query(self, *words: str) -> Any:
-        """Returns the JSON output of a command."""
-        done = self.run(*words, "--json")
-        if done.returncode:
-            raise RuntimeError(f"mobula {' '.join(words)} at {self.directory.name}: {done.stderr}")
-        return json.loads(done.stdout)
 
     def descriptors(self) -> list[str]:
         """Returns what the open descriptors of the process refer to."""
@@ -103,11 +61,11 @@ class Cluster:
     def start(self, slot: str, directory: Path | None = None) -> Node:
         """Starts the node of a slot, in a new directory unless one is given."""
         directory = directory or self.directory / f"{slot}-{next(self._numbers)}"
-        flags = [f"--dir={directory}", f"--listen={self.network.hosts[slot]}", "--gpus=0", f"--store-bytes={_STORE_BYTES}"]
+        flags = [f"--listen={self.network.hosts[slot]}", "--gpus=0", f"--store-bytes={_STORE_BYTES}"]
         flags += [f"--spill-dir={directory / 'spill'}"]
         flags += ["--cpus=0"] if slot in SERVERS else ["--cpus=2", f"--resource={slot}=100"]
         flags += ["--resource=bundle=4"] if slot in SLOTS else []
-        node = Node(slot, self.binaries[slot], [*self.network.prefix(slot), self.binaries[slot], *self._command(slot), *flags], directory)
+        node = Node(slot, self.binaries[slot], directory, *self._command(slot), *flags, prefix=self.network.prefix(slot))
         self.started.append(node)
         self.nodes[slot] = node
         return node

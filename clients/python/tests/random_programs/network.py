@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import random
 import subprocess
 from collections.abc import Iterable
+
+from support.nodes import loopback_host
 
 UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc", "bash", "-euc", '"$@"; exit', "bash"]
 """Runs a command in namespaces of its own. The shell stays as process 1, so that it reaps the workers of killed nodes."""
@@ -36,7 +37,7 @@ class Loopback:
     """Gives each slot a loopback address of its own, so that no other test takes its port. It cannot be partitioned."""
 
     def __init__(self, slots: Iterable[str]) -> None:
-        self.hosts = {slot: "127." + ".".join(str(random.SystemRandom().randrange(1, 255)) for _ in range(3)) for slot in slots}
+        self.hosts = {slot: loopback_host() for slot in slots}
 
     def prefix(self, slot: str) -> list[str]:
         """Returns the words that run a command on the host of a slot."""

@@ -6,13 +6,14 @@ import gc
 import json
 import signal
 import tempfile
-import time
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from pathlib import Path
+
+from support.eventually import eventually
 
 import mobula
 
@@ -94,13 +95,8 @@ def _with_final_checks(steps: list[Step], run: RemoteRun) -> Iterator[Step]:
 
 
 def _await_nothing(left: Callable[[], Iterator[str]], patience: float) -> None:
-    deadline, pause = time.monotonic() + patience, 0.05
     gc.collect()
-    time.sleep(pause)
-    while found := list(left()):
-        if time.monotonic() > deadline:
-            raise Violation("something has leaked:\n" + "\n".join(found))
-        time.sleep(pause := min(2 * pause, 2))
+    eventually(lambda: not list(left()), lambda: "the release of what has leaked:\n" + "\n".join(left()), patience, pause=0.5)
 
 
 def _check_nodes_run(cluster: Cluster) -> None:

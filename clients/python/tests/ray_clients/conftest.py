@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.http_nodes import Node, environment, nodes
+from support.nodes import Node, environment, nodes
 
 
 class Ray:

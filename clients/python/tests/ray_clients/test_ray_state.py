@@ -10,7 +10,7 @@ import pytest
 import requests
 import yaml
 from support.eventually import eventually
-from support.http_nodes import nodes
+from support.nodes import nodes
 
 import mobula
 from mobula.util.placement_group import placement_group

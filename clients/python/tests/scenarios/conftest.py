@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from support.nodes import nodes
 
 from .rig import Site
 from .work import RunLog
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Scenarios show how a cluster with the default settings handles failures."""
+    item.add_marker(pytest.mark.usual_lease)
 
 
 @pytest.fixture
@@ -17,15 +24,14 @@ def site(request: pytest.FixtureRequest) -> Iterator[Site]:
     """A place for nodes, without any."""
     if not os.environ.get("MOBULA_SCENARIOS"):
         pytest.skip("takes minutes: make scenarios")
-    made = Site(request.getfixturevalue("binary"))
-    yield made
-    made.close()
+    with nodes(request.getfixturevalue("binary"), on_disk=True) as group, closing(Site(group)) as made:
+        yield made
 
 
 @pytest.fixture
 def one(site: Site) -> Site:
     """A head with four CPUs, to which this process is connected."""
-    site.start("--cpus=4").connect()
+    site.start("--cpus=4").init()
     return site
 
 
@@ -42,7 +48,7 @@ def served(site: Site) -> Site:
     site.start("--cpus=0", "--shards=2")
     for _ in range(2):
         site.start("--cpus=0", "--control")
-    site.start("--cpus=4").connect()
+    site.start("--cpus=4").init()
     return site
 
 

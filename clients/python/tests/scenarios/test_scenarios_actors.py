@@ -12,7 +12,7 @@ import pytest
 import mobula
 from mobula import exceptions
 
-from .rig import FAR, Site, ended, finish, get, kill, until
+from .rig import FAR, Site, ended, eventually, finish, get, kill
 from .work import Counter, RunLog, call, hold, large
 
 RESTARTABLE: dict[str, Any] = {"max_restarts": -1, "max_task_retries": -1}
@@ -95,7 +95,7 @@ def test_a11_an_actor_outlives_its_creator(one: Site, runs: RunLog, gate: RunLog
 def test_a12_an_actor_outlives_its_creators_node(two: Site, runs: RunLog, gate: RunLog) -> None:
     """The node of an actor's creator dies while the constructor waits for an argument. The actor still starts."""
     made = get(call.options(**FAR).remote(lambda refs: Counter.options(**RESTARTABLE).remote(refs[0]), [hold.remote(runs, gate, 7)]))
-    two.far.end()
+    two.far.kill()
     gate.add()
     assert get(made.swap.remote(None)) == 7
 
@@ -127,7 +127,7 @@ def test_a15_callbacks_may_call_the_dying(one: Site, gate: RunLog) -> None:
     for _ in range(50):
         counter.call.remote(gate.wait).future().add_done_callback(lambda _: later.append(counter.add.remote()))
     kill(pid)
-    until(lambda: len(later) == 50)
+    eventually(lambda: len(later) == 50)
     for ref in later:
         with pytest.raises(exceptions.RayActorError):
             get(ref)
@@ -138,7 +138,7 @@ def test_a16_calls_do_not_wait_for_a_stuck_restart(two: Site, runs: RunLog, gate
     counter = Counter.options(max_restarts=-1, **FAR).remote()
     ref = counter.call.remote(lambda: (runs.add(), gate.wait()))
     runs.wait()
-    two.far.end()
+    two.far.kill()
     with pytest.raises(exceptions.RayActorError):
         get(ref)
 
@@ -149,7 +149,7 @@ def test_a17_an_actor_is_restarted_to_reconstruct_its_results(two: Site) -> None
     refs = [counter.call.remote(large, i) for i in range(2)]
     pid = get(counter.pid.remote())
     del counter
-    until(lambda: ended(pid))
+    eventually(lambda: ended(pid))
     two.replace_far()
     assert get(refs) == [large(0), large(1)]
 
@@ -160,7 +160,7 @@ def test_a18_orderly_ends_are_silent(one: Site, capfd: pytest.CaptureFixture[str
     pids = get([dropped.pid.remote(), asked.pid.remote()])
     asked.__ray_terminate__.remote()
     del dropped
-    until(lambda: all(map(ended, pids)))
+    eventually(lambda: all(map(ended, pids)))
     mobula.shutdown()
     assert capfd.readouterr().err == ""
 

@@ -13,7 +13,7 @@ from mobula.ray.experimental import internal_kv
 from mobula.util import placement_group, remove_placement_group, state
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-from .rig import FAR, TIMEOUT_S, Site, ended, get, kill, until
+from .rig import FAR, TIMEOUT_S, Site, ended, eventually, get, kill
 from .work import LARGE, Counter, RunLog, call, here, hold, large
 
 
@@ -34,11 +34,11 @@ def test_g02_restart_during_creation(served: Site, runs: RunLog, gate: RunLog) -
     """20 named actors that are being created while the servers restart all become ready."""
     argument = hold.remote(runs, gate)
     counters = [Counter.options(name=str(i)).remote(argument) for i in range(20)]
-    until(lambda: len(mobula.util.list_named_actors()) == 20)
+    eventually(lambda: len(mobula.util.list_named_actors()) == 20)
     with served.down():
         gate.add()
     assert get([counter.add.remote() for counter in counters]) == [1] * 20
-    until(lambda: set(states().values()) == {"ALIVE"})
+    eventually(lambda: set(states().values()) == {"ALIVE"})
 
 
 def test_g03_a_node_dies_meanwhile(served: Site) -> None:
@@ -46,8 +46,8 @@ def test_g03_a_node_dies_meanwhile(served: Site) -> None:
     far = served.start_far()
     get(call.options(**FAR).remote(here))
     with served.down():
-        far.end()
-    until(lambda: state.get_node(far.id).state == "DEAD")
+        far.kill()
+    eventually(lambda: state.get_node(far.id).state == "DEAD")
 
 
 def test_g04_an_actor_dies_meanwhile(served: Site) -> None:
@@ -59,7 +59,7 @@ def test_g04_an_actor_dies_meanwhile(served: Site) -> None:
         kill(pid)
         with pytest.raises(exceptions.ActorDiedError):
             get(counter.add.remote())
-    until(lambda: states() == {"counter": "DEAD"})
+    eventually(lambda: states() == {"counter": "DEAD"})
 
 
 def test_g05_a_handle_is_dropped_afterwards(served: Site) -> None:
@@ -69,7 +69,7 @@ def test_g05_a_handle_is_dropped_afterwards(served: Site) -> None:
     with served.down():
         pass
     del counter
-    until(lambda: states() == {"counter": "DEAD"})
+    eventually(lambda: states() == {"counter": "DEAD"})
     assert get(Counter.options(name="counter").remote().add.remote()) == 1
 
 
@@ -87,11 +87,11 @@ def test_g06_a_parent_dies_afterwards(served: Site, runs: RunLog, gate: RunLog) 
 def test_g07_an_actor_becomes_ready_meanwhile(served: Site, runs: RunLog, gate: RunLog) -> None:
     """An actor that becomes ready while the servers are down serves calls at once."""
     counter = Counter.options(name="counter").remote(hold.remote(runs, gate))
-    until(mobula.util.list_named_actors)
+    eventually(mobula.util.list_named_actors)
     with served.down():
         gate.add()
         assert get(counter.add.remote()) == 1
-    until(lambda: states() == {"counter": "ALIVE"})
+    eventually(lambda: states() == {"counter": "ALIVE"})
 
 
 def test_g08_a_detached_actor_restarts_meanwhile(served: Site) -> None:
@@ -137,7 +137,7 @@ def test_g13_nodes_end_with_their_cluster(two: Site) -> None:
     with two.down():
         shutil.rmtree(head.directory)
     assert two.far.process.wait(TIMEOUT_S) == 1
-    until(lambda: ended(pid))
+    eventually(lambda: ended(pid))
 
 
 def test_g14_identity_goes_with_the_state(site: Site) -> None:
@@ -155,9 +155,9 @@ def test_g14_identity_goes_with_the_state(site: Site) -> None:
 def test_g15_the_job_of_a_lost_head_fails(served: Site) -> None:
     """If a server is permanently lost, the other servers mark its job as failed."""
     served.drive(served.nodes[0], "mobula.util.list_named_actors()")
-    served.nodes[0].end()
-    until(lambda: sum(node["Alive"] for node in mobula.nodes()) == 3)
-    until(lambda: sorted(job.status for job in state.list_jobs()) == ["FAILED", "RUNNING"])
+    served.nodes[0].kill()
+    eventually(lambda: sum(node["Alive"] for node in mobula.nodes()) == 3)
+    eventually(lambda: sorted(job.status for job in state.list_jobs()) == ["FAILED", "RUNNING"])
 
 
 def test_g16_the_right_actors_stay(served: Site) -> None:
@@ -166,7 +166,7 @@ def test_g16_the_right_actors_stay(served: Site) -> None:
     driver = served.drive(served.nodes[3], code + "\nmobula.get([actor.add.remote() for actor in both])")
     with served.down():
         kill(driver.pid)
-    until(lambda: states() == {"detached": "ALIVE", "non_detached": "DEAD"})
+    eventually(lambda: states() == {"detached": "ALIVE", "non_detached": "DEAD"})
 
 
 def test_g17_a_group_is_removed_meanwhile(served: Site) -> None:
@@ -184,8 +184,8 @@ def test_g18_a_job_ends_once(site: Site) -> None:
     head = site.start("--fault=ApplyCommands:duplicate")
     for _ in range(3):
         mobula.shutdown()
-        head.connect()
-    until(lambda: sorted(job.status for job in state.list_jobs()) == ["RUNNING", "SUCCEEDED", "SUCCEEDED"])
+        head.init()
+    eventually(lambda: sorted(job.status for job in state.list_jobs()) == ["RUNNING", "SUCCEEDED", "SUCCEEDED"])
     assert "fault=duplicate" in head.log()
 
 
@@ -199,7 +199,7 @@ def test_g19_loads_are_known_again(served: Site) -> None:
     get(counter.add.remote())
     with served.down():
         pass
-    until(lambda: (mobula.cluster_resources().get("far"), mobula.available_resources().get("far")) == (1, 0.75))
+    eventually(lambda: (mobula.cluster_resources().get("far"), mobula.available_resources().get("far")) == (1, 0.75))
 
 
 def test_p02_restart_while_a_group_is_placed_again(served: Site) -> None:
@@ -207,7 +207,7 @@ def test_p02_restart_while_a_group_is_placed_again(served: Site) -> None:
     served.start_far()
     group = placement_group([{"far": 1}])
     assert group.wait(TIMEOUT_S)
-    served.far.end()
+    served.far.kill()
     with served.down():
         pass
     far = served.start_far()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,7 +11,7 @@ import mobula
 from mobula import exceptions
 from mobula.util import state
 
-from .rig import FAR, Site, finish, get, until
+from .rig import FAR, Site, eventually, finish, get
 from .work import LARGE, Counter, RunLog, call, large, make
 
 
@@ -129,7 +128,7 @@ def test_r12_a_slow_reconstruction(two: Site, runs: RunLog, gate: RunLog) -> Non
     ref, lost = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large()), two.far
     lose(two, ref)
     readers = [call.remote(len, ref) for _ in range(5)]
-    until(lambda: state.get_node(lost.id).state == "DEAD")
+    eventually(lambda: state.get_node(lost.id).state == "DEAD")
     gate.add()
     assert (get(readers), runs.count()) == ([LARGE] * 5, 2)
 
@@ -167,7 +166,7 @@ def test_r17_reconstructions_are_listed(two: Site, runs: RunLog, gate: RunLog) -
     """The list of tasks shows a reconstruction as running."""
     ref = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large())
     finish(ref)
-    two.far.end(signal.SIGTERM)  # so that all nodes that are listed answer
+    two.far.stop()  # so that all nodes that are listed answer
     two.start_far()
     runs.wait(2)
     assert "RUNNING" in [task.state for task in state.list_tasks()]
@@ -220,7 +219,7 @@ def test_s04_dropped_streams_leave_nothing(one: Site) -> None:
 
     for actor in (Plain.remote(), Plain.options(max_concurrency=2).remote(), Async.remote()):
         assert get(next(actor.items.remote())) == large(0)
-        until(lambda: not any(one.nodes[0].status()["tasks"].values()) and not one.nodes[0].stored())
+        eventually(lambda: not any(one.nodes[0].status()["tasks"].values()) and not one.nodes[0].stored())
 
 
 def test_s05_items_outlive_their_stream(two: Site, runs: RunLog, gate: RunLog) -> None:

@@ -12,27 +12,27 @@ from mobula import exceptions
 from mobula.util import placement_group, remove_placement_group, state
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
 
-from .rig import FAR, TIMEOUT_S, Node, Site, ended, get, until
+from .rig import FAR, TIMEOUT_S, Node, Site, ended, eventually, get
 from .work import Counter, RunLog, call, here, hold, large
 
 
 def death_of(node: Node) -> str:
-    until(lambda: state.get_node(node.id).state == "DEAD")
+    eventually(lambda: state.get_node(node.id).state == "DEAD")
     return state.get_node(node.id).state_message
 
 
 def test_n01_deaths_say_how(two: Site) -> None:
     """A node that got SIGTERM is listed as shut down, and a killed node is listed as having missed its heartbeats."""
     other = two.start()
-    two.far.end()
-    other.end(signal.SIGTERM)
+    two.far.kill()
+    other.stop()
     assert "shut down" in death_of(other) and "sent no heartbeat" in death_of(two.far)
 
 
 def test_n02_one_event_for_a_death(two: Site) -> None:
     """A killed node causes one warning or error event, and a node that shuts down gracefully causes none."""
-    two.start().end(signal.SIGTERM)
-    two.far.end()
+    two.start().stop()
+    two.far.kill()
     death_of(two.far)
     assert ["sent no heartbeat" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
 
@@ -85,40 +85,40 @@ def test_n09_a_death_by_draining_says_so(two: Site) -> None:
 
 def test_n10_the_driver_hears_of_a_death(two: Site, capfd: pytest.CaptureFixture[str]) -> None:
     """The driver is warned when a node is declared dead."""
-    two.far.end()
-    until(lambda: f"node {two.far.id}" in capfd.readouterr().err)
+    two.far.kill()
+    eventually(lambda: f"node {two.far.id}" in capfd.readouterr().err)
 
 
 def test_z01_the_list_names_who_was_killed(one: Site) -> None:
     """The nodes that are listed as dead are those that were killed."""
     killed = [one.start() for _ in range(4)][::2]
     for node in killed:
-        node.end()
-    until(lambda: {node.node_id for node in state.list_nodes() if node.state == "DEAD"} == {node.id for node in killed})
+        node.kill()
+    eventually(lambda: {node.node_id for node in state.list_nodes() if node.state == "DEAD"} == {node.id for node in killed})
 
 
 def test_p01_bundles_are_placed_again(site: Site) -> None:
     """Three of a group's four nodes die while placement is slow. The group's actors restart on new nodes."""
-    site.start("--fault=PlaceBundles:delay=500ms").connect()
+    site.start("--fault=PlaceBundles:delay=500ms").init()
     nodes = [site.start_far() for _ in range(4)]
     group = placement_group([{"far": 1}] * 4)
     restartable = {"max_restarts": -1, "max_task_retries": -1, **FAR}
     actors = [Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i), **restartable).remote() for i in range(4)]
     get([actor.pid.remote() for actor in actors])
     for node in nodes[1:]:
-        node.end()
+        node.kill()
     nodes[1:] = [site.start_far() for _ in range(3)]
     assert set(get([actor.call.remote(here) for actor in actors])) == {node.id for node in nodes}
 
 
 def test_p03_slow_placing(site: Site) -> None:
     """A group whose placement is delayed becomes ready later, and releases all its resources when it is removed."""
-    site.start("--fault=PlaceBundles:delay=2s").connect()
+    site.start("--fault=PlaceBundles:delay=2s").init()
     site.start_far()
     group = placement_group([{"far": 1}])
     assert not group.wait(0.2) and group.wait(TIMEOUT_S)
     remove_placement_group(group)
-    until(lambda: site.far.status()["resources"]["far"]["free"] == 1)
+    eventually(lambda: site.far.status()["resources"]["far"]["free"] == 1)
 
 
 @pytest.fixture
@@ -126,7 +126,7 @@ def faulty(site: Site) -> Iterator[Site]:
     """Two members whose first calls of each kind to the control plane are lost, lose their reply and come twice; so do many later ones."""
     methods, kinds = ("ApplyCommands", "GetRecords", "FindRoom", "PlaceBundles", "WatchEffects"), ("lose-request", "lose-reply", "duplicate")
     head = site.start("--cpus=0", *(f"--fault={method}:{kind},{often}" for method in methods for kind in kinds for often in ("times=1", "rate=0.2")))
-    site.start("--cpus=2").connect()
+    site.start("--cpus=2").init()
     site.start_far("--fault=Drain:duplicate")
     yield site
     assert all(f"fault={kind}" in head.log() for kind in kinds)
@@ -136,7 +136,7 @@ def test_x01_room_is_granted_once(faulty: Site, runs: RunLog) -> None:
     """With lost and repeated RPCs, each task runs once and all resources are released."""
     get([call.options(resources={"far": 1}).remote(runs.add) for _ in range(50)])
     assert runs.count() == 50
-    until(lambda: faulty.far.status()["resources"]["far"]["free"] == 1)
+    eventually(lambda: faulty.far.status()["resources"]["far"]["free"] == 1)
 
 
 def test_x02_effects_happen_once(faulty: Site) -> None:
@@ -155,7 +155,7 @@ def test_x03_a_kill_ends_the_process(faulty: Site) -> None:
         counter = Counter.options(name="counter", **FAR).remote()
         pid = get(counter.pid.remote())
         mobula.kill(mobula.get_actor("counter"))
-        until(lambda pid=pid: ended(pid) and not mobula.util.list_named_actors())
+        eventually(lambda pid=pid: ended(pid) and not mobula.util.list_named_actors())
 
 
 def test_x04_calls_keep_their_order(faulty: Site) -> None:
@@ -173,4 +173,4 @@ def test_x05_objects_are_found_and_actors_collected(faulty: Site) -> None:
     counter = Counter.options(**FAR).remote()
     assert get(counter.call.remote(get, [call.remote(large, 5)])) == [large(5)]
     del counter
-    until(lambda: [actor.state for actor in state.list_actors()] == ["DEAD"])
+    eventually(lambda: [actor.state for actor in state.list_actors()] == ["DEAD"])

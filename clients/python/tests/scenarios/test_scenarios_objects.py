@@ -13,12 +13,12 @@ import mobula
 from mobula import exceptions
 from mobula.util import state
 
-from .rig import FAR, STORE_BYTES, Node, Site, finish, get, kill, until
+from .rig import FAR, STORE_BYTES, Node, Site, eventually, finish, get, kill
 from .work import LARGE, Counter, RunLog, call, hold, large, make
 
 
 def emptied(*nodes: Node) -> None:
-    until(lambda: not any(node.stored() for node in nodes))
+    eventually(lambda: not any(node.stored() for node in nodes))
 
 
 def press() -> None:
@@ -85,7 +85,7 @@ def test_o08_an_actor_keeps_a_ref(one: Site) -> None:
     """An object that an actor refers to lives until the actor drops the ref or dies."""
     keeper = Counter.remote([mobula.put(large(1))] * 2)
     assert get(get(keeper.swap.remote([mobula.put(large(2))]))) == [large(1)] * 2
-    until(lambda: one.nodes[0].stored() == 1)
+    eventually(lambda: one.nodes[0].stored() == 1)
     kill(get(keeper.pid.remote()))
     emptied(*one.nodes)
 
@@ -117,8 +117,8 @@ def test_o13_stores_become_empty(two: Site) -> None:
     assert head.stored() == 3
     del ref
     mobula.kill(near)
-    two.far.end()
-    until(lambda: head.status()["store"]["object_bytes"] == 0)
+    two.far.kill()
+    eventually(lambda: head.status()["store"]["object_bytes"] == 0)
 
 
 def test_o14_replies_are_lost(two: Site, runs: RunLog, gate: RunLog) -> None:
@@ -147,7 +147,7 @@ def test_o16_a_freed_object_is_lost(one: Site) -> None:
     The test drops the last ref and uses the object's id, because neither Mobula nor Ray 2.60 has `free`.
     """
     known = mobula.put(large()).binary()
-    until(lambda: known.hex() not in [o.object_id for o in state.list_objects()])
+    eventually(lambda: known.hex() not in [o.object_id for o in state.list_objects()])
     ref = mobula.ObjectRef(known)
     for use in (ref, call.remote(len, ref)):
         with pytest.raises(exceptions.ObjectLostError):
@@ -158,7 +158,7 @@ def test_o17_a_loss_names_the_call(two: Site, runs: RunLog) -> None:
     """The error of an object that cannot be reconstructed names its call site."""
     ref = make.options(max_retries=0, **FAR).remote(runs)
     finish(ref)
-    two.far.end()
+    two.far.kill()
     with pytest.raises(exceptions.ObjectLostError) as lost:
         get(ref)
     assert os.path.basename(__file__) in str(lost.value)
@@ -166,7 +166,7 @@ def test_o17_a_loss_names_the_call(two: Site, runs: RunLog) -> None:
 
 def test_o19_a_result_larger_than_the_store(site: Site) -> None:
     """A result that is larger than the store is an error, and its actor stays alive."""
-    site.start("--spill-bytes=0").connect()
+    site.start("--spill-bytes=0").init()
     counter = Counter.remote()
     with pytest.raises(exceptions.ObjectStoreFullError):
         get(counter.call.remote(bytes, 2 * STORE_BYTES))
@@ -182,7 +182,7 @@ def test_o20_writers_take_turns(one: Site) -> None:
 def test_m04_lack_of_memory_is_listed(site: Site, gate: RunLog, monkeypatch: pytest.MonkeyPatch) -> None:
     """The list of tasks shows that a task was killed for lack of memory."""
     monkeypatch.setenv("MOBULA_MEMORY_THRESHOLD", "0.00001")
-    site.start().connect()
+    site.start().init()
     finish(call.options(max_retries=0).remote(gate.wait))
     assert ["short of memory" in task.error_message for task in state.list_tasks()] == [True]
 
@@ -206,7 +206,7 @@ def test_m09_no_thrashing(one: Site) -> None:
 
 def test_m12_a_full_disk_is_an_error(site: Site) -> None:
     """If the store and the disk are full, puts, results and arguments fail. The actor survives, and they work again when there is room."""
-    site.start("--spill-bytes=1MiB").connect()
+    site.start("--spill-bytes=1MiB").init()
     counter, size = Counter.remote(), STORE_BYTES * 2 // 3
     kept = mobula.put(bytes(size))
     writers = (lambda: mobula.put(bytes(size)), lambda: counter.call.remote(bytes, size), lambda: call.remote(len, bytes(size)))

@@ -13,7 +13,7 @@ from mobula import exceptions
 from mobula.util import placement_group, remove_placement_group, state
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-from .rig import FAR, Site, ended, finish, get, kill, until
+from .rig import FAR, Site, ended, eventually, finish, get, kill
 from .work import Counter, RunLog, call, hold
 
 
@@ -69,7 +69,7 @@ def test_t10_chains_outlive_their_nodes(two: Site, runs: RunLog, gate: RunLog) -
     total = call.remote(lambda *numbers: sum(numbers), *links)
     for arrival, how in ((1, signal.SIGTERM), (3, signal.SIGKILL)):
         runs.wait(arrival)
-        two.far.end(how)
+        two.far.stop(how)
         two.start_far()
         gate.add()
     assert get(total) == 500_500
@@ -108,7 +108,7 @@ def test_t14_definitions_leave_nothing(one: Site) -> None:
     """
     for i in range(300):
         assert get(mobula.remote(lambda n=i: n).remote()) == i
-    until(lambda: one.nodes[0].status()["objects"] < 30)
+    eventually(lambda: one.nodes[0].status()["objects"] < 30)
 
 
 def test_t15_large_closures_are_warned_of(one: Site) -> None:
@@ -139,7 +139,7 @@ def test_c01_cancellation_goes_down_a_chain(one: Site, runs: RunLog, gate: RunLo
 
 def test_c02_cancellation_with_one_cpu(site: Site, runs: RunLog, gate: RunLog) -> None:
     """With one CPU, a running task and a queued task are cancelled, and the next queued task runs."""
-    site.start("--cpus=1").connect()
+    site.start("--cpus=1").init()
     running, queued, other = hold.remote(runs, gate), hold.remote(runs, gate), call.remote(abs, -1)
     runs.wait()
     for ref in (queued, running):
@@ -167,12 +167,12 @@ def test_c05_force_ends_the_process(two: Site, runs: RunLog, gate: RunLog) -> No
         mobula.cancel(ref, force=True)
     with pytest.raises((exceptions.TaskCancelledError, exceptions.WorkerCrashedError)):
         get(ref)
-    until(lambda: ended(pid))
+    eventually(lambda: ended(pid))
     assert runs.count() == 1
 
 
 def exit_of(pid: int) -> Any:
-    until(lambda: any(w.pid == pid and w.exit_type for w in state.list_workers()))
+    eventually(lambda: any(w.pid == pid and w.exit_type for w in state.list_workers()))
     return next(w for w in state.list_workers() if w.pid == pid)
 
 
@@ -196,7 +196,7 @@ def test_e02_intended_ends_say_which(one: Site) -> None:
     finish(exits.__ray_terminate__.remote())
     mobula.kill(killed)
     del dropped
-    until(lambda: all(a.state == "DEAD" for a in state.list_actors()))
+    eventually(lambda: all(a.state == "DEAD" for a in state.list_actors()))
     causes = [str(a.death_cause) for a in state.list_actors()]
     assert [sum(word in cause for cause in causes) for word in ("itself", "killed", "handle")] == [1, 1, 1], causes
 
@@ -208,7 +208,7 @@ def test_e03_ends_by_the_system_say_why(one: Site) -> None:
     get(placed.pid.remote())
     remove_placement_group(group)
     finish(Counter.remote(starts="no run log").pid.remote())
-    until(lambda: all(a.state == "DEAD" for a in state.list_actors()))
+    eventually(lambda: all(a.state == "DEAD" for a in state.list_actors()))
     causes = [str(a.death_cause) for a in state.list_actors()]
     assert [sum(word in cause for cause in causes) for word in ("placement group", "has no attribute")] == [1, 1], causes
 
@@ -220,6 +220,6 @@ def test_e04_times_are_set_once(two: Site) -> None:
     worker, node = next(w for w in state.list_workers() if w.pid == pid), state.get_node(two.far.id)
     assert not worker.end_time_ms and not node.end_time_ms
     kill(pid)
-    two.far.end(signal.SIGTERM)
+    two.far.stop()
     for before, after in ((worker, exit_of(pid)), (node, state.get_node(two.far.id))):
         assert 0 < before.start_time_ms == after.start_time_ms <= after.end_time_ms

@@ -10,7 +10,7 @@ from typing import Any
 
 import mobula
 
-from .rig import until
+from .rig import eventually
 
 LARGE = 200_000  # a value of this size is kept in the store of the node that produced it
 
@@ -35,7 +35,7 @@ class RunLog:
 
     def wait(self, count: int = 1) -> int:
         """Waits for that line, and returns its process."""
-        until(lambda: self.count() >= count)
+        eventually(lambda: self.count() >= count)
         return self.pids()[count - 1]
 
 

@@ -1,30 +1,23 @@
-"""Waiting for what becomes true by itself."""
+"""The one way in which tests wait for a condition. It needs only the standard library, so tasks and the tests on Ray can use it too."""
 
 from __future__ import annotations
 
-import subprocess
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 SECONDS = 60.0
 
 
-def eventually(condition: Callable[[], Any], what: str = "the condition") -> Any:
-    """Returns what a condition gives once that is true. Raises AssertionError when it is not in time."""
-    deadline = time.monotonic() + SECONDS
+def eventually(condition: Callable[[], Any], what: str | Callable[[], str] = "the condition", seconds: float = SECONDS, pause: float = 0.01) -> Any:
+    """Polls a condition, and returns its first true result. Raises AssertionError after ``seconds``.
+
+    Args:
+        what: describes the condition in the error. A function is called only after the timeout, so it can describe the last state.
+        pause: the seconds between two polls. Raise it for a condition that is expensive.
+    """
+    deadline = time.monotonic() + seconds
     while not (value := condition()):
-        assert time.monotonic() < deadline, f"{what} did not come true within {SECONDS:g} s"
-        time.sleep(0.01)
+        assert time.monotonic() < deadline, f"waited {seconds:g} s for {what() if callable(what) else what}"
+        time.sleep(pause)
     return value
-
-
-def await_node(binary: str, directory: Path, node: subprocess.Popen[bytes]) -> None:
-    """Waits until a process of ``mobula up`` answers. Its sockets exist earlier than that."""
-
-    def answers() -> bool:
-        assert node.poll() is None, f"the node has exited with status {node.returncode}"
-        return subprocess.run([binary, "status", "--address", directory], capture_output=True, check=False).returncode == 0
-
-    eventually(answers, "the start of the node")

@@ -1,16 +1,13 @@
 """The routes below /api/serve, through the commands of ``mobula ray serve``."""
 
-import json
-import os
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
 import pytest
 import requests
 import yaml
 from support.eventually import eventually
+from support.nodes import environment, nodes
 
 from mobula.serve import _rest
 from mobula.serve._manifest import parse_manifest
@@ -23,21 +20,20 @@ def build(args):
     answer = lambda: {"word": args["word"], "pid": os.getpid(), "token": os.environ.get("RAY_AUTH_TOKEN")}
     return serve.deployment(answer, name="Word").bind()
 """
+VARIABLES = {"MOBULA_PYTHON": sys.executable, "RAY_AUTH_TOKEN": "the secret of the cluster"}
 
 
 class Head:
-    def __init__(self, binary, directory, cwd):
-        self.binary, self.directory, self.cwd = binary, directory, cwd
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("RAY_")}
-        self.environment |= {"MOBULA_PYTHON": sys.executable, "MOBULA_ADDRESS": directory, "RAY_AUTH_TOKEN": "the secret of the cluster"}
+    def __init__(self, node):
+        self.node, self.cwd = node, node.directory.parent
 
-    def run(self, *words, check=True):
-        return subprocess.run([self.binary, *words], env=self.environment, cwd=self.cwd, capture_output=True, text=True, check=check)
+    def run(self, *words):
+        env = environment(MOBULA_ADDRESS=str(self.node.directory), **VARIABLES)
+        return subprocess.run([self.node.binary, *words], env=env, cwd=self.cwd, capture_output=True, text=True, check=True)
 
     def request(self, method, **options):
-        access = json.loads(Path(self.directory, "http-api.json").read_text())
-        headers = {"X-Ray-Authorization": "Bearer " + access["token"]}
-        return requests.request(method, access["url"] + "/api/serve/applications/", headers=headers, timeout=120, **options)
+        headers = {"X-Ray-Authorization": "Bearer " + self.node.token}
+        return requests.request(method, self.node.url + "/api/serve/applications/", headers=headers, timeout=120, **options)
 
     def deploy(self, *applications):
         config = {"http_options": {"host": "127.0.0.1", "port": 0}, "applications": list(applications)}
@@ -49,12 +45,11 @@ class Head:
 
 
 @pytest.fixture
-def head(binary, tmp_path):
-    with tempfile.TemporaryDirectory() as directory:  # The path of a socket must be short.
-        head = Head(binary, directory, tmp_path)
-        head.run("up", "--detach", "--dir", directory, "--cpus", "2", "--gpus", "0", "--dashboard-port", "0")
-        yield head
-        head.run("down", "--force")
+def head(binary):
+    with nodes(binary) as group:
+        node = group.start("head", "up", "--cpus", "2", "--gpus", "0", env=VARIABLES)
+        yield Head(node)
+        node.down("--force")
 
 
 def test_by_default_every_node_has_a_proxy_that_other_machines_reach():

@@ -4,14 +4,12 @@ import json
 import os
 import shutil
 import signal
-import subprocess
 import sys
-import tempfile
 import warnings
-from pathlib import Path
 
 import pytest
 import requests
+import support.nodes
 from serving import asking, children
 from support.eventually import eventually
 
@@ -37,22 +35,15 @@ app = Where.bind()
 class Nodes:
     """Nodes that the mobula program has started, by name."""
 
-    def __init__(self, binary, root):
-        self.binary, self.root, self.started, self._join = binary, root, [], None
+    def __init__(self, group):
+        self.group, self.root, self.named = group, group.directory, {}
 
     def command(self, node, *words):
-        done = subprocess.run([self.binary, *words, "--address", self.root / node], cwd=self.root, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        return self.named[node].must(*words, cwd=self.root)
 
     def start(self, node, cpus):
-        words = self._join if self.started and node != self.started[0] else ["up", "--listen", "127.0.0.1"]
-        printed = subprocess.check_output([self.binary, *words, "--detach", "--dir", self.root / node, "--cpus", str(cpus)], text=True)
-        self._join = self._join or printed.splitlines()[-1].split()[1:]
-        self.started.append(node)
-
-    def kill(self, node):
-        os.kill(int((self.root / node / "pid").read_text().split()[0]), signal.SIGKILL)
+        words = ["up", "--listen", "127.0.0.1"] if node == "head" else self.named["head"].join_arguments()
+        self.named[node] = self.group.start(node, *words, "--cpus", str(cpus), env={"MOBULA_PYTHON": sys.executable})
 
     def deploy(self, node, replicas, deployment=None, **options):
         (self.root / "code").mkdir(exist_ok=True)
@@ -66,14 +57,10 @@ class Nodes:
 
 
 @pytest.fixture
-def nodes(binary, monkeypatch):
-    monkeypatch.setenv("MOBULA_PYTHON", sys.executable)
-    with tempfile.TemporaryDirectory(prefix="serve", ignore_cleanup_errors=True) as root:
-        nodes = Nodes(binary, Path(root))
-        yield nodes
+def nodes(binary):
+    with support.nodes.nodes(binary) as group:
+        yield Nodes(group)
         mobula.shutdown()
-        for node in reversed(dict.fromkeys(nodes.started)):
-            subprocess.run([binary, "down", "--address", nodes.root / node], capture_output=True, check=False)
 
 
 def pid_of(class_name):
@@ -178,6 +165,7 @@ def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["kill", "down", "drain"])
+@pytest.mark.usual_lease
 def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how):
     nodes.start("head", 2)
     nodes.start("member", 2)
@@ -191,9 +179,9 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
     ((member, _),) = before - {staying}
     handle.remote().result()
     if how == "kill":
-        nodes.kill("member")
+        nodes.named["member"].kill()
     elif how == "down":
-        nodes.command("member", "down")
+        nodes.named["member"].down()
     else:
         with asking(lambda: requests.get(url).status_code, lambda: handle.remote().result().split()[2]) as answers:
             nodes.command("head", "drain", member, "--timeout", "120s")
@@ -205,6 +193,7 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
 
 
 @pytest.mark.slow
+@pytest.mark.usual_lease
 def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes):
     nodes.start("head", 2)
     nodes.start("member", 0)
@@ -212,7 +201,7 @@ def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes)
     mobula.init(str(nodes.root / "head"))
     url, launcher = serve.connect().root_url, pid_of("ServeLauncher")
     before = places(url)
-    nodes.kill("member")
+    nodes.named["member"].kill()
     eventually(lambda: pid_of("ServeLauncher") not in (None, launcher) and is_running(1))
     assert places(url) == before
     serve.delete("default")
@@ -223,7 +212,7 @@ def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes)
 def test_applications_come_back_after_a_restart(nodes):
     nodes.start("head", 2)
     nodes.deploy("head", 1)
-    nodes.command("head", "down")
+    nodes.named["head"].down()
     nodes.start("head", 2)
     mobula.init(str(nodes.root / "head"))
     eventually(lambda: pid_of("ServeReplica"))  # without a call of Serve
