@@ -227,6 +227,12 @@ func (s *Store) Unverified(oid id.Object) (p Placement, ok bool) {
 	return Placement{Block: o.block, Length: o.seg.length, Descriptor: o.seg.descriptor, File: true, Sum: o.sum}, true
 }
 
+// IsSpilled reports whether an object is in a spill file.
+func (s *Store) IsSpilled(oid id.Object) bool {
+	o := s.objects[oid]
+	return o != nil && o.seg.file
+}
+
 // FileState returns the verification state of a spilled object. For any other object it returns Unverified.
 func (s *Store) FileState(oid id.Object) FileState {
 	if o := s.objects[oid]; o != nil {

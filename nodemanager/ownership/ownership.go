@@ -28,10 +28,22 @@ type Session uint32
 // ErrNotHeld means that a session released an object that it does not hold, which is a bug in the client.
 var ErrNotHeld = errors.New("session releases an object that it does not hold")
 
+// Residence says where the node keeps the bytes of an inline value.
+type Residence uint8
+
+const (
+	// Resident: the bytes are in Value.Encoded.
+	Resident Residence = iota
+	// Queued: the bytes are in Value.Encoded, and will be moved.
+	Queued
+	// Moved: the bytes are in the object store, and Value.Encoded is nil.
+	Moved
+)
+
 // Value is the outcome of an object.
 type Value struct {
-	// Encoded is the encoded Value message. The directory owns it, and it never changes. It does not contain the location of a stored value,
-	// which can change and is tracked by the object store.
+	// Encoded is the encoded Value message. The directory owns it, and its bytes never change. It does not contain the location of a stored
+	// value, which can change and is tracked by the object store.
 	Encoded []byte
 	// Refs are the objects that the value refers to. The directory holds them until the value is freed.
 	Refs []*Object
@@ -43,6 +55,8 @@ type Value struct {
 	Failed bool
 	// AtSender means that the peer that sent this stored value had the bytes itself.
 	AtSender bool
+	// Residence is for the caller's use. The directory never reads it.
+	Residence Residence
 	// Stamp identifies the bytes of a stored value among all values that have had the object's id. It is 0 until a peer learns of them.
 	Stamp uint32
 }

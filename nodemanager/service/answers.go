@@ -13,6 +13,8 @@ const (
 	backlogMax = 32 << 20
 	// postponedMax is how many answers of a session are postponed. Further answers are sent at once, so wire.DefaultOutMax limits them.
 	postponedMax = 1 << 24
+	// loadCountMax and loadBytesMax limit the answers whose spilled values are read in one step.
+	loadCountMax, loadBytesMax = 1024, 4 << 20
 )
 
 // answerPacer sends the answers to Get, and the results of forwarded tasks, no faster than their session reads them. One Get may ask for
@@ -21,10 +23,11 @@ const (
 // Invariants:
 //   - The results of an actor's calls, and those of a stream, keep their order.
 //   - The object of a postponed answer is retained until the answer is sent or the session closes.
-//   - While a session has postponed answers, an event is due that calls resume: a write, a commit, or a Credit frame.
+//   - While a session has postponed answers, an event is due that calls resume: a write, a read from disk, a commit, or a Credit frame.
 type answerPacer struct {
 	*shared
-	loop *eventLoop
+	loop     *eventLoop
+	overflow *overflowStore
 
 	send func(s *session, e ownership.Effect) // sends an answer now
 }
@@ -33,6 +36,7 @@ type answerPacer struct {
 type postponedAnswers struct {
 	queue      []postponedAnswer
 	awaitWrite bool // a goroutine waits until the connection has written its frames
+	loading    bool // a goroutine reads the spilled values of the first answers
 }
 
 // postponedAnswer is the outcome of an object, or a frame that must follow the outcomes before it.
@@ -43,18 +47,21 @@ type postponedAnswer struct {
 	frame    wire.Message
 }
 
-// postpone queues the delivery of an outcome if the session is behind, and reports whether it did.
+// postpone queues the delivery of an outcome if the session is behind or the value is on disk, and reports whether it did.
 func (ap *answerPacer) postpone(s *session, e ownership.Effect) bool {
 	o, waiting := e.Object, len(s.postponed.queue)
 	v := o.Value()
 	if v == nil || e.ReadyOnly || e.Sequence == 0 && v.Stored || e.Sequence != 0 && s.link == nil {
 		return false
 	}
-	if !o.Live() || waiting >= postponedMax || waiting == 0 && !ap.mustWait(s) || e.Sequence != 0 && skipsQueue(o) {
+	if !o.Live() || waiting >= postponedMax || waiting == 0 && !ap.overflow.onDisk(v) && !ap.mustWait(s) || e.Sequence != 0 && skipsQueue(o) {
 		return false
 	}
 	ap.dir.Retain(o)
 	s.postponed.queue = append(s.postponed.queue, postponedAnswer{object: o, sequence: e.Sequence})
+	if waiting == 0 && ap.overflow.onDisk(v) {
+		ap.load(s)
+	}
 	return true
 }
 
@@ -82,6 +89,10 @@ func (ap *answerPacer) resume(s *session) {
 	p := &s.postponed
 	for len(p.queue) > 0 && !ap.mustWait(s) {
 		next := p.queue[0]
+		if next.object != nil && ap.overflow.onDisk(next.object.Value()) {
+			ap.load(s)
+			return
+		}
 		p.queue[0], p.queue = postponedAnswer{}, p.queue[1:]
 		if next.object == nil {
 			ap.loop.send(s, next.kind, next.frame)
@@ -93,6 +104,26 @@ func (ap *answerPacer) resume(s *session) {
 	if len(p.queue) == 0 {
 		p.queue = nil
 	}
+}
+
+// load reads the spilled values of a session's first postponed answers, and then calls resume.
+func (ap *answerPacer) load(s *session) {
+	p := &s.postponed
+	if p.loading {
+		return
+	}
+	var objects []*ownership.Object
+	size := uint64(0)
+	for _, a := range p.queue[:min(len(p.queue), loadCountMax)] {
+		if size < loadBytesMax && a.object != nil && ap.overflow.onDisk(a.object.Value()) {
+			objects, size = append(objects, a.object), size+a.object.Value().Size
+		}
+	}
+	p.loading = true
+	ap.overflow.load(objects, func() {
+		p.loading = false
+		ap.resume(s)
+	})
 }
 
 // mustWait reports whether a session is behind. If so, resume is called when that may have changed.

@@ -25,6 +25,7 @@ const executeOverhead = 32 << 10
 type dispatcher struct {
 	*shared
 	loop     *eventLoop
+	overflow *overflowStore
 	running  *runningTasks
 	activity *activityRecorder
 	tracing  *taskTracer
@@ -196,10 +197,10 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 		var value []byte // It stays empty if the object is being reconstructed. The worker then asks for it.
 		if v := o.Value(); v != nil {
 			markShared(jobOf(o), w.job, v.Refs)
-			if value = v.Encoded; v.Stored {
+			if v.Stored {
 				value = dp.storage.pinArgument(s, o)
-			} else if behind {
-				value = nil
+			} else if !behind && int(v.Size) <= room && !dp.overflow.onDisk(v) {
+				value = dp.overflow.encoded(o)
 			}
 		}
 		if room -= len(value); room < 0 {

@@ -37,6 +37,7 @@ const (
 type durableActors struct {
 	*shared
 	loop           *eventLoop
+	overflow       *overflowStore
 	recorder       *recorder.Recorder
 	jobs           *jobTable
 	actors         *actorTable
@@ -178,7 +179,7 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 			for _, inside := range o.Value().Refs { // They must exist before the value is decoded.
 				add(inside)
 			}
-			m.Puts = append(m.Puts, mustEncode(&mobulav1.Put{ObjectId: o.ID[:], Value: o.Value().Encoded}))
+			m.Puts = append(m.Puts, mustEncode(&mobulav1.Put{ObjectId: o.ID[:], Value: da.overflow.encoded(o)}))
 		}
 	}
 	for _, o := range append(slices.Clone(a.spec.refs), a.tmpl.code) {

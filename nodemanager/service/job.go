@@ -57,6 +57,8 @@ type jobCode struct {
 // jobBudget counts what a job has queued on this node. Its clients get no credit while the budget is used up.
 type jobBudget struct {
 	bytes         uint64 // the size of task specs and inline values
+	values        uint64 // the part of bytes that is inline values
+	overflowing   int    // the inline values that were moved to the object store, or are queued for that
 	tasks         int    // unfinished tasks
 	forwardedHere int    // the unfinished tasks that other nodes have forwarded to this node
 	maxTasks      int
@@ -102,11 +104,23 @@ func (j *job) String() string { return j.id.String() }
 // submission has a record of its own, and a burst of supervisors would displace the history of the users' jobs.
 func (j *job) transient() bool { return strings.HasPrefix(j.namespace, keyspace.Supervisors) }
 
-// charge adds the size of a spec or an inline value to the job's budget.
+// charge adds the size of a spec to the job's budget.
 func (j *job) charge(n int) { j.budget.bytes += uint64(n) }
 
 // refund reverses charge.
 func (j *job) refund(n int) { j.budget.bytes -= uint64(n) }
+
+// chargeValue is charge for an inline value.
+func (j *job) chargeValue(n int) {
+	j.charge(n)
+	j.budget.values += uint64(n)
+}
+
+// refundValue reverses chargeValue.
+func (j *job) refundValue(n int) {
+	j.refund(n)
+	j.budget.values -= uint64(n)
+}
 
 // count adds by to the number of unfinished tasks.
 func (j *job) count(t *task, by int) {

@@ -29,7 +29,7 @@ func (jt *jobTable) replenish(s *session) {
 	f.grantedBytes, f.grantedCount = f.receivedBytes+creditWindow, f.receivedCount+creditCount
 	f.ackedSequence = s.sequence
 	jt.loop.send(s, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{
-		Acked: f.ackedSequence, Bytes: f.grantedBytes, Count: f.grantedCount,
+		Acked: f.ackedSequence, Bytes: f.grantedBytes, Count: f.grantedCount, Overflowing: s.job.budget.overflowing > 0,
 	})
 }
 

@@ -48,7 +48,7 @@ func TestSubmissionsAreAcknowledged(t *testing.T) {
 
 func TestAFullJobGetsNoCreditUntilItHasRoom(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.JobBytes = 1 << 20 })
+	w := open(t, func(c *Config) { c.JobBytes, c.StoreBytes = 1<<20, 64<<10 }) // The store is too small to take any of the values.
 	d, other := w.driver(), w.driver()
 	o := d.put(value(large))
 	sent := len(value(large)) + 30

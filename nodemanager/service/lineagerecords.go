@@ -29,6 +29,7 @@ const lineageValueMax = 4 << 10
 // Recording is best effort: refs are also sent if their objects have no record. load and fetch run without the lock.
 type lineageRecords struct {
 	*shared
+	overflow *overflowStore
 	recorder *recorder.Recorder
 	jobs     *jobTable
 	barrier  *commitBarrier
@@ -119,8 +120,8 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 			r = lr.addTaskRecord(o.ID, t.tmpl, a.spec.raw, a.spec.refs, depth)
 			a.lineage.hasRecord = r != nil
 		}
-	case v != nil && !v.Stored && v.Size <= valueMax:
-		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: v.Encoded}, nil, v.Refs, depth)
+	case v != nil && !v.Stored && v.Size <= valueMax && !lr.overflow.onDisk(v):
+		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: lr.overflow.encoded(o)}, nil, v.Refs, depth)
 	case t != nil && t.repeatable():
 		r = lr.addTaskRecord(o.ID, t.tmpl, t.raw, t.refs, depth)
 	}

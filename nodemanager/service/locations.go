@@ -36,7 +36,7 @@ type locationTracker struct {
 
 	byID      map[id.Object]*trackedValue // the values that this node pulls, or about which peers have asked
 	questions uint64                      // the number of the latest OP_ASK or OP_KEEP
-	puller    puller
+	puller    storeClient
 	downloads map[*pull]struct{} // the pulls whose buffers are in use, by the pull itself or by other nodes
 	filling   int                // the pulls that have room, and have not finished
 	progress  struct {

@@ -207,7 +207,7 @@ func notStoredError(oid id.Object, err error) *mobulav1.ErrorValue {
 	}
 	return &mobulav1.ErrorValue{
 		Kind: kind, Message: fmt.Sprintf("object %v is on another node, and the local object store has no room for it: %v", oid, err),
-		Hint: "release refs that are not needed, or start the node with a larger store",
+		Hint: "release refs that are not needed, or start the node with a larger store (--store-bytes)",
 	}
 }
 

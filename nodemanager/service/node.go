@@ -36,8 +36,9 @@ type Node struct {
 	activity       *activityRecorder
 	events         *eventLog
 	tracing        *taskTracer
-	storage        *storeDriver
 	jobs           *jobTable
+	overflow       *overflowStore
+	storage        *storeDriver
 	queries        *queryServer
 	answers        *answerPacer
 	objects        *objectTable
@@ -202,7 +203,7 @@ func (n *Node) Close() error {
 	n.durable.flush()
 	n.loop.stopBackground()
 	n.peers.closeBulkClients()
-	return errors.Join(err, n.locations.close(), n.artifacts.Close())
+	return errors.Join(err, n.locations.close(), n.overflow.close(), n.artifacts.Close())
 }
 
 // Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a worker.

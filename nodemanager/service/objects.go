@@ -18,13 +18,14 @@ import (
 //
 // Invariants:
 //   - A session sees only the objects of its own job and objects that are shared across jobs.
-//   - An inline value counts against its job's budget from resolve until the object is freed.
+//   - An inline value counts against its job's budget from resolve until it is moved to the store or the object is freed.
 //   - A client learns where a stored value is only after the bytes are on this node and pinned for that client.
 type objectTable struct {
 	*shared
-	loop    *eventLoop
-	storage *storeDriver
-	answers *answerPacer
+	loop     *eventLoop
+	overflow *overflowStore
+	storage  *storeDriver
+	answers  *answerPacer
 
 	remote     remoteValues
 	reborrower lostObjectFinder
@@ -70,6 +71,7 @@ func (ot *objectTable) deliver(s *session, e ownership.Effect) {
 //   - The client's credit for results is used up.
 //   - The value is stored, and the store is under pressure or the submitter has released the ref. In the last case nobody would unpin the
 //     value.
+//   - The value overflows the job's budget. The client would keep it for as long as it has the ref.
 //   - The value is stored on a peer, where the next task that needs it may run.
 func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	if e.Object.Value() == nil { // The object was lost meanwhile, and is being reconstructed.
@@ -90,9 +92,9 @@ func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	}
 	size := uint64(len(v.Encoded))
 	asked := e.Sequence == 0 && !e.ReadyOnly
-	pushed := !e.ReadyOnly && s.flow.pushedBytes+size <= s.flow.mayPushBytes && (!v.Stored || e.Object.HeldBy(s.id) > 0 && !ot.store.UnderPressure() && ot.remote.get(e.Object.ID) == nil)
+	pushed := !e.ReadyOnly && !overflows(v) && s.flow.pushedBytes+size <= s.flow.mayPushBytes && (!v.Stored || e.Object.HeldBy(s.id) > 0 && !ot.store.UnderPressure() && ot.remote.get(e.Object.ID) == nil)
 	if asked || pushed {
-		r.Value, r.Size = v.Encoded, 0
+		r.Value, r.Size, r.Overflowing = ot.overflow.encoded(e.Object), 0, overflows(v)
 		if why := ot.remote.pullError(e.Object); why != nil {
 			r.Value = errorvalue.Encode(why)
 		} else if v.Stored {
@@ -192,7 +194,7 @@ func (ot *objectTable) resolve(o *ownership.Object, v *ownership.Value) {
 	ot.chargeItem(o, v, true)
 	markShared(nil, j, v.Refs) // A worker of another job may have produced the value.
 	if !v.Stored {
-		j.charge(len(v.Encoded))
+		ot.overflow.add(j, v)
 	}
 }
 

@@ -31,6 +31,7 @@ import (
 type remoteObjects struct {
 	*shared
 	loop      *eventLoop
+	overflow  *overflowStore
 	answers   *answerPacer
 	storage   *storeDriver
 	objects   *objectTable
@@ -167,7 +168,7 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 			ro.dir.Retain(o)
 		case creation, v.Stored && ro.byID[o.ID] != nil: // the object was lost, and is being reconstructed
 			if !v.Stored {
-				m.job.refund(len(v.Encoded))
+				ro.overflow.remove(m.job, v)
 			}
 			ro.dir.MarkLost(o)
 		case t.from.conn == nil: // a new owner replays the task for another of its results
@@ -193,6 +194,9 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 		x.adopted = make(map[uint32]*ownership.Object)
 	}
 	markShared(nil, t.tmpl.job, []*ownership.Object{o}) // A durable actor returns in another job than that of its callers.
+	if v := o.Value(); v != nil {
+		ro.overflow.reassign(v, jobOf(o), t.tmpl.job)
+	}
 	x.adopted[index], o.Producer = o, t
 	return true
 }
@@ -326,7 +330,7 @@ func lostAsBorrowed(o *ownership.Object) bool { return isBorrowed(o) && isLossEr
 // clearLoss makes an object that is lostAsBorrowed pending again, without an upstream, and returns the error that it had.
 func (ro *remoteObjects) clearLoss(o *ownership.Object) *mobulav1.ErrorValue {
 	encoded := o.Value().Encoded
-	jobOf(o).refund(len(encoded))
+	ro.overflow.remove(jobOf(o), o.Value())
 	ro.release(o.ID)
 	ro.dir.MarkLost(o)
 	ro.dir.Drop(o) // the object has no producer on this node
@@ -440,7 +444,10 @@ func (ro *remoteObjects) sendResult(s *session, o *ownership.Object, sequence ui
 // encodeFor encodes the value of an object for the peer of a link.
 func (ro *remoteObjects) encodeFor(l *link, o *ownership.Object) []byte {
 	v := o.Value()
-	return valueForPeer(l, v, v.Stored && ro.upstreamOf(o) == nil)
+	if !v.Stored {
+		return ro.overflow.encoded(o)
+	}
+	return valueForPeer(l, v, ro.upstreamOf(o) == nil)
 }
 
 // valueForPeer encodes a value for the peer of a link. For a stored value, the encoding has the size and the stamp instead of the bytes.

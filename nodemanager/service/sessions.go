@@ -38,6 +38,7 @@ var errNoHello = errors.New("the process sent no Hello within a minute: is the m
 type sessionServer struct {
 	*shared
 	loop      *eventLoop
+	overflow  *overflowStore
 	artifacts *artifact.Cache
 	activity  *activityRecorder
 	storage   *storeDriver
@@ -363,12 +364,16 @@ func (ss *sessionServer) read(s *session) error {
 			ss.loop.applyLifecycleEffects()
 		}
 		dirty = ss.loop.takeDirty(dirty[:0])
+		caughtUp := ss.overflow.throttle()
 		ss.loop.unlock()
 		for _, d := range dirty {
 			d.conn.TryFlush()
 		}
 		if err != nil {
 			return err
+		}
+		if caughtUp != nil {
+			ss.overflow.pause(caughtUp)
 		}
 		if err := s.conn.Fill(); err != nil {
 			return err

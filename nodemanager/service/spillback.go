@@ -183,7 +183,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	for _, o := range t.refs[:t.Args] {
 		switch x := sb.remote.get(o.ID); {
 		case x != nil && x.link == l && x.held: // Send nothing: the peer has the argument, and this node's hold keeps it there.
-		case o.Value() == nil: // the argument is being reconstructed
+		case o.Value() == nil, o.Value().Residence == ownership.Moved: // The argument is being reconstructed, or must be read back.
 			sb.dir.Subscribe(o, l.session.id, 0, false)
 		default:
 			sb.remote.sendResult(l.session, o, 0)

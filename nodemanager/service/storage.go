@@ -26,7 +26,8 @@ import (
 //   - A spilled value is verified against its checksum before a client learns where it is.
 type storeDriver struct {
 	*shared
-	loop *eventLoop
+	loop     *eventLoop
+	overflow *overflowStore
 
 	locations  pullerSession
 	dispatcher progressReporter
@@ -316,7 +317,7 @@ func (sd *storeDriver) applyEffects() bool {
 
 // applyEffect applies one effect of the store.
 func (sd *storeDriver) applyEffect(e objectstore.Effect) {
-	if sd.locations.pullerEffect(e) {
+	if sd.locations.pullerEffect(e) || sd.overflow.storeEffect(e) {
 		return
 	}
 	s := sd.loop.session(ownership.Session(e.Session))
@@ -326,7 +327,7 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 	case objectstore.Refused:
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
 			Kind: fullKind(e.Err), Message: e.Err.Error(), CallSite: e.Err.CallSite,
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "release refs that are not needed, or start the node with a larger store",
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "release refs that are not needed, or start the node with a larger store (--store-bytes)",
 		}})
 	case objectstore.Freed:
 		sd.sendFreed(s, e.Blocks, e.GiveBack)

@@ -143,8 +143,7 @@ func (n *Node) objectFreed(o *ownership.Object) {
 		if v.Stored {
 			n.remote.storedValueFreed(o)
 		} else if j != nil {
-			j.refund(len(v.Encoded))
-			n.jobs.resumeCredit(j)
+			n.overflow.remove(j, v)
 		}
 	}
 	if x := n.remote.get(o.ID); x != nil && x.object == o {

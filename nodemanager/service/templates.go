@@ -21,6 +21,7 @@ import (
 type templateTable struct {
 	*shared
 	loop      *eventLoop
+	overflow  *overflowStore
 	artifacts *artifact.Cache
 	objects   *objectTable
 	workers   *workerTable
@@ -223,6 +224,7 @@ func (tp *templateTable) holdCode(s *session, t *template) *mobulav1.ErrorValue 
 		return e
 	}
 	tp.dir.Retain(o)
+	tp.overflow.keep(jobOf(o), o.Value())
 	t.code = o
 	return nil
 }

@@ -32,6 +32,7 @@ const transferTimeout = 25 * time.Second
 type ownerTransfers struct {
 	*shared
 	loop           *eventLoop
+	overflow       *overflowStore
 	recorder       *recorder.Recorder
 	artifacts      *artifact.Cache
 	objects        *objectTable

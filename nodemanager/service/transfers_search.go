@@ -31,8 +31,7 @@ func (ow *ownerTransfers) search(o *ownership.Object, j *job, lost *link, cause 
 // moveHandle makes a borrowed handle part of another job, so that it does not end with its first job.
 func (ow *ownerTransfers) moveHandle(o *ownership.Object, b *borrowedObject, to *job) {
 	if v := o.Value(); v != nil {
-		b.job.refund(len(v.Encoded))
-		to.charge(len(v.Encoded))
+		ow.overflow.reassign(v, b.job, to)
 	}
 	b.job, o.SharedAcrossJobs = to, true
 	if a := ow.remoteActors.ofHandle(o); a != nil {

@@ -26,18 +26,19 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.activity = newActivityRecorder(n.shared, n.loop, n.running, n.history)
 	n.events = &eventLog{shared: n.shared, loop: n.loop, recent: activity.NewRing[*mobulav1.EventInfo](eventsMax)}
 	n.tracing = &taskTracer{shared: n.shared, loop: n.loop}
-	n.storage = &storeDriver{shared: n.shared, loop: n.loop, reads: make(map[id.Object][]func())}
 	n.jobs = &jobTable{shared: n.shared, events: n.events, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
+	n.overflow = &overflowStore{shared: n.shared, loop: n.loop, jobs: n.jobs, places: make(map[*ownership.Value]batchPlace)}
+	n.storage = &storeDriver{shared: n.shared, loop: n.loop, overflow: n.overflow, reads: make(map[id.Object][]func())}
 	n.queries = &queryServer{shared: n.shared, loop: n.loop, recorder: n.recorder}
-	n.answers = &answerPacer{shared: n.shared, loop: n.loop}
-	n.objects = &objectTable{shared: n.shared, loop: n.loop, storage: n.storage, answers: n.answers}
+	n.answers = &answerPacer{shared: n.shared, loop: n.loop, overflow: n.overflow}
+	n.objects = &objectTable{shared: n.shared, loop: n.loop, overflow: n.overflow, storage: n.storage, answers: n.answers}
 	n.workers = &workerTable{shared: n.shared, loop: n.loop, byID: make(map[id.Worker]*worker), startErrors: make(map[id.Job]*mobulav1.ErrorValue)}
 	n.usage = &usageSampler{shared: n.shared, loop: n.loop, activity: n.activity, events: n.events, workers: n.workers, series: activity.NewSeries()}
 	n.output = &workerOutput{shared: n.shared, loop: n.loop, workers: n.workers}
 	n.oomHost = &oomHost{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers}
 	n.oom = oom.New(n.cfg.Memory, nodeLock{n.loop}, n.oomHost, n.log)
 	n.envs = &envBuilder{shared: n.shared, loop: n.loop, artifacts: n.artifacts, workers: n.workers}
-	n.templates = &templateTable{shared: n.shared, loop: n.loop, artifacts: n.artifacts, objects: n.objects, workers: n.workers, envs: n.envs}
+	n.templates = &templateTable{shared: n.shared, loop: n.loop, overflow: n.overflow, artifacts: n.artifacts, objects: n.objects, workers: n.workers, envs: n.envs}
 	n.tasks = &taskTable{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, objects: n.objects, envs: n.envs, templates: n.templates, children: make(map[uint64][]*task), paused: make(map[*task]*time.Timer)}
 	n.streams = &streamRouter{shared: n.shared, loop: n.loop, running: n.running, storage: n.storage, objects: n.objects, workers: n.workers}
 	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
@@ -45,7 +46,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.shipper = &codeShipper{shared: n.shared, loop: n.loop, artifacts: n.artifacts, queries: n.queries, peers: n.peers}
 	n.groupSearch = &groupSearch{shared: n.shared, loop: n.loop, jobs: n.jobs, fanout: n.fanout, peers: n.peers}
 	n.locations = &locationTracker{shared: n.shared, loop: n.loop, objects: n.objects, peers: n.peers, byID: make(map[id.Object]*trackedValue), downloads: make(map[*pull]struct{})}
-	n.remote = &remoteObjects{shared: n.shared, loop: n.loop, answers: n.answers, storage: n.storage, objects: n.objects, actors: n.actors, peers: n.peers, locations: n.locations, byID: make(map[id.Object]*remoteObject)}
+	n.remote = &remoteObjects{shared: n.shared, loop: n.loop, overflow: n.overflow, answers: n.answers, storage: n.storage, objects: n.objects, actors: n.actors, peers: n.peers, locations: n.locations, byID: make(map[id.Object]*remoteObject)}
 	n.remoteActors = &remoteActors{shared: n.shared, loop: n.loop, answers: n.answers, objects: n.objects, actors: n.actors, remote: n.remote}
 	n.reconstruction = &reconstructor{shared: n.shared, loop: n.loop, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote}
 	n.spillback = &spillback{shared: n.shared, loop: n.loop, tracing: n.tracing, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, streams: n.streams, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction}
@@ -53,16 +54,16 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.detachedGroups = &detachedGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, spillback: n.spillback, groups: n.groups, records: make(map[[16]byte]*mobulav1.DetachedGroup)}
 	n.collector = &handleCollector{shared: n.shared, loop: n.loop, actors: n.actors, groups: n.groups}
 	n.barrier = &commitBarrier{shared: n.shared, loop: n.loop, recorder: n.recorder, answers: n.answers}
-	n.lineageRecords = &lineageRecords{shared: n.shared, recorder: n.recorder, jobs: n.jobs, barrier: n.barrier}
+	n.lineageRecords = &lineageRecords{shared: n.shared, overflow: n.overflow, recorder: n.recorder, jobs: n.jobs, barrier: n.barrier}
 	n.resolver = &actorResolver{shared: n.shared, loop: n.loop, recorder: n.recorder, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors}
 	n.fencer = &fencer{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, workers: n.workers, actors: n.actors}
-	n.transfers = &ownerTransfers{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction, lineageRecords: n.lineageRecords, resolver: n.resolver, fencer: n.fencer}
+	n.transfers = &ownerTransfers{shared: n.shared, loop: n.loop, overflow: n.overflow, recorder: n.recorder, artifacts: n.artifacts, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction, lineageRecords: n.lineageRecords, resolver: n.resolver, fencer: n.fencer}
 	n.reborrower = &reborrower{shared: n.shared, loop: n.loop, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, transfers: n.transfers, unsent: make(map[*link]*reborrowing)}
 	n.durableFiles = &durableFiles{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, jobs: n.jobs}
-	n.durable = &durableActors{shared: n.shared, loop: n.loop, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
+	n.durable = &durableActors{shared: n.shared, loop: n.loop, overflow: n.overflow, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
 	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
-	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
+	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
 	n.drainer = &drainer{shared: n.shared, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
 	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
 	n.lister = &lister{shared: n.shared, events: n.events, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
@@ -70,7 +71,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, actors: n.actors, remote: n.remote, lister: n.lister}
 	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}
 	n.statusBoard = &statusBoard{shared: n.shared, loop: n.loop}
-	n.sessions = &sessionServer{shared: n.shared, activity: n.activity, loop: n.loop, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
+	n.sessions = &sessionServer{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
 }
 
 // wireUpward gives each component the interfaces and functions through which it calls higher layers.

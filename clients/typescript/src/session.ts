@@ -32,6 +32,7 @@ import {
 import { TemplateSchema } from "./gen/mobula/v1/task_pb.js";
 import { ErrorValueSchema, ValueFormat } from "./gen/mobula/v1/value_pb.js";
 import type { Connection } from "./node.js";
+import { Overflow } from "./overflow.js";
 import type { Relay } from "./relay.js";
 import { encodeError, fromErrorValue } from "./remote-error.js";
 import { SharedMemory } from "./shared-memory.js";
@@ -100,6 +101,7 @@ export class Session {
   readonly #grants = new Map<bigint, (grant: Grant | MobulaError) => void>(); // requests for room
   readonly #registry = new FinalizationRegistry<Entry>((entry) => this.release(entry));
   readonly #queue: CreditQueue;
+  readonly #overflow = new Overflow();
   readonly #closed: Promise<void>;
   #releases = Buffer.allocUnsafe(64 * ID_BYTES);
   #released = 0; // bytes used in #releases
@@ -269,7 +271,8 @@ export class Session {
     });
     this.check();
     const entry = this.#hold(made);
-    if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) entry.value = value; // a stored value may move, so only the node knows its location
+    const inline = sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0); // a stored value may move, so only the node knows its location
+    if (inline && this.#overflow.keeps(value)) entry.value = value;
     entry.ready = true;
     return entry;
   }
@@ -503,7 +506,8 @@ export class Session {
       case FrameKind.RESULT:
         return this.#onResult(payload);
       case FrameKind.CREDIT: {
-        const { bytes, count, itemBytes } = fromBinary(CreditSchema, payload);
+        const { bytes, count, itemBytes, overflowing } = fromBinary(CreditSchema, payload);
+        if (count) this.#overflow.active = overflowing;
         if (itemBytes) this.#listener.itemCredit?.(Number(itemBytes));
         return this.#queue.grant(Number(bytes), Number(count));
       }
@@ -542,7 +546,7 @@ export class Session {
   }
 
   #onResult(payload: Uint8Array): void {
-    const { sequence, index, objectId, value } = decodeResult(payload);
+    const { sequence, index, objectId, value, overflowing } = decodeResult(payload);
     this.#results.taken += value.length;
     if (this.#results.granted - this.#results.taken <= RESULT_WINDOW / 2) {
       this.#results.granted = this.#results.taken + RESULT_WINDOW;
@@ -558,6 +562,7 @@ export class Session {
     } else if (entry.asked === "ready" || value.length > 0) entry.asked = "";
     entry.submitted = false;
     entry.ready = true;
+    if (overflowing) this.#overflow.add(entry, value.length);
     if (value.length > 0) entry.value = value;
     entry.notify();
   }

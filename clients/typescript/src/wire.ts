@@ -94,6 +94,7 @@ export interface Outcome {
   index: number;
   objectId: Uint8Array;
   value: Uint8Array;
+  overflowing?: boolean;
 }
 
 export function decodeResult(payload: Uint8Array): Outcome {
@@ -103,6 +104,7 @@ export function decodeResult(payload: Uint8Array): Outcome {
     else if (message.field === 2) result.index = message.number;
     else if (message.field === 3) result.objectId = message.bytes;
     else if (message.field === 4) result.value = message.bytes;
+    else if (message.field === 6) result.overflowing = message.number !== 0;
   }
   return result;
 }

@@ -6640,11 +6640,11 @@ type PlaceBundlesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The calling node. It may be selected, and it wins ties.
 	From *NodeRef `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// What the bundles need, from 1 to 1,000; at most 1,024 different resources.
+	// What the bundles need, from 1 to 16,384; at most 1,024 different resources.
 	Bundles []*BundleDemand `protobuf:"bytes,2,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	// How the bundles are placed on nodes.
 	Strategy PlacementGroupStrategy `protobuf:"varint,3,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
-	// Nodes that recently failed to reserve bundles, 16 bytes each and at most 1,000. They are not selected.
+	// Nodes that recently failed to reserve bundles, 16 bytes each and at most 16,384. They are not selected.
 	Avoid [][]byte `protobuf:"bytes,4,rep,name=avoid,proto3" json:"avoid,omitempty"`
 	// The nodes that have other bundles of this group, 16 bytes each and at most 1,000. A node may be listed once for each bundle. STRICT_PACK
 	// requires the same node, and STRICT_SPREAD excludes these nodes. PACK prefers them, and SPREAD prefers other nodes.

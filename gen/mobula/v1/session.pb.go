@@ -2026,7 +2026,9 @@ type Credit struct {
 	// Number of Submit and Put frames that may have been sent in all; not used towards the node.
 	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// To a worker: bytes of items of streams that it may have yielded in total; 0 leaves that credit unchanged.
-	ItemBytes     uint64 `protobuf:"varint,4,opt,name=item_bytes,json=itemBytes,proto3" json:"item_bytes,omitempty"`
+	ItemBytes uint64 `protobuf:"varint,4,opt,name=item_bytes,json=itemBytes,proto3" json:"item_bytes,omitempty"`
+	// To a client, if count is set: the job's inline values overflow its budget, so the client should keep no copies of those that it puts.
+	Overflowing   bool `protobuf:"varint,5,opt,name=overflowing,proto3" json:"overflowing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2087,6 +2089,13 @@ func (x *Credit) GetItemBytes() uint64 {
 		return x.ItemBytes
 	}
 	return 0
+}
+
+func (x *Credit) GetOverflowing() bool {
+	if x != nil {
+		return x.Overflowing
+	}
+	return false
 }
 
 // Vacancy is a capacity report for spillback, or a request for one. It says how many unfinished tasks of a template another node may have
@@ -2330,7 +2339,9 @@ type Result struct {
 	// The encoded Value, an error included; empty if only readiness is reported.
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	// Size of the value if only readiness is reported.
-	Size          uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
+	// In the answer to a Get: the inline value overflows its job's budget, so the client should drop its copy soon, and ask again if necessary.
+	Overflowing   bool `protobuf:"varint,6,opt,name=overflowing,proto3" json:"overflowing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2398,6 +2409,13 @@ func (x *Result) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *Result) GetOverflowing() bool {
+	if x != nil {
+		return x.Overflowing
+	}
+	return false
 }
 
 // Notice is worker output or a warning, for the driver to show.
@@ -5491,13 +5509,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tKillActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x1d\n" +
 	"\n" +
-	"no_restart\x18\x02 \x01(\bR\tnoRestart\"i\n" +
+	"no_restart\x18\x02 \x01(\bR\tnoRestart\"\x8b\x01\n" +
 	"\x06Credit\x12\x14\n" +
 	"\x05acked\x18\x01 \x01(\x04R\x05acked\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
-	"item_bytes\x18\x04 \x01(\x04R\titemBytes\"\x83\x02\n" +
+	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\x83\x02\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -5529,13 +5548,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tOP_COPIED\x10\x04\x12\x10\n" +
 	"\fOP_ABANDONED\x10\x05\x12\v\n" +
 	"\aOP_KEEP\x10\x06\x12\v\n" +
-	"\aOP_KEPT\x10\a\"\x81\x01\n" +
+	"\aOP_KEPT\x10\a\"\xa3\x01\n" +
 	"\x06Result\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x1b\n" +
 	"\tobject_id\x18\x03 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x12\n" +
-	"\x04size\x18\x05 \x01(\x04R\x04size\"\xc6\x01\n" +
+	"\x04size\x18\x05 \x01(\x04R\x04size\x12 \n" +
+	"\voverflowing\x18\x06 \x01(\bR\voverflowing\"\xc6\x01\n" +
 	"\x06Notice\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.mobula.v1.Notice.KindR\x04kind\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x16\n" +

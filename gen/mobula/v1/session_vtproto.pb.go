@@ -1088,6 +1088,16 @@ func (m *Credit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Overflowing {
+		i--
+		if m.Overflowing {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.ItemBytes != 0 {
 		i = writeVarint(dAtA, i, uint64(m.ItemBytes))
 		i--
@@ -1302,6 +1312,16 @@ func (m *Result) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Overflowing {
+		i--
+		if m.Overflowing {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
 	}
 	if m.Size != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Size))
@@ -4158,6 +4178,9 @@ func (m *Credit) SizeVT() (n int) {
 	if m.ItemBytes != 0 {
 		n += 1 + varintSize(uint64(m.ItemBytes))
 	}
+	if m.Overflowing {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4261,6 +4284,9 @@ func (m *Result) SizeVT() (n int) {
 	}
 	if m.Size != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Size))
+	}
+	if m.Overflowing {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7460,6 +7486,18 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 				m.ItemBytes |= uint64(varint)
 				iNdEx = next
 			}
+		case 5:
+			if wireType != 0 {
+				return wrongWireType("Overflowing", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Overflowing = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -7906,6 +7944,26 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return wrongWireType("Overflowing", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Overflowing = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

@@ -17,6 +17,7 @@ type credit struct {
 	usedBytes, usedCount uint64
 	changed              chan struct{} // closed and replaced when credit arrives; nil while nobody waits
 	failed               bool
+	overflowing          bool // the job's inline values overflow its budget
 }
 
 func (c *credit) init(w *mobulav1.Welcome) {
@@ -26,6 +27,9 @@ func (c *credit) init(w *mobulav1.Welcome) {
 // grantLocked handles a Credit frame.
 func (c *credit) grantLocked(m *mobulav1.Credit) {
 	c.bytes, c.count = max(c.bytes, m.GetBytes()), max(c.count, m.GetCount())
+	if m.GetCount() > 0 {
+		c.overflowing = m.GetOverflowing()
+	}
 	c.wake()
 }
 

@@ -46,6 +46,7 @@ type waiter struct {
 	need int           // guarded by the session's mu; 0 or less means done or abandoned
 	here bool          // whether values are wanted, not only readiness
 	on   Awaited
+	lent *[]byte // the value, if the object does not keep it; set before ch is closed
 }
 
 // Awaited describes what a task waits for, from Blocker.Block to Blocker.Unblock. Next and Since belong to the blocker.
@@ -139,6 +140,9 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 		s.mu.Unlock()
 		if err := s.wait(ctx, w, b); err != nil {
 			return nil, err
+		}
+		if w.lent != nil {
+			return *w.lent, nil
 		}
 	}
 	return o.value, nil
@@ -305,6 +309,17 @@ func (s *Session) resolveLocked(o *Object, value []byte) {
 	o.tellLocked()
 }
 
+// lendLocked gives a value that overflows the job's budget to the object's waiters. The object does not keep it, so a later get asks again.
+func (o *Object) lendLocked(value []byte) {
+	o.state.CompareAndSwap(statePending, stateReady)
+	for _, w := range o.waiters {
+		if w.here && w.need > 0 {
+			w.lent = &value
+		}
+	}
+	o.tellLocked()
+}
+
 func (o *Object) tellLocked() {
 	for _, w := range o.waiters {
 		w.tell()
@@ -413,6 +428,10 @@ func (s *Session) answerLocked(r *mobulav1.Result) error {
 	}
 	delete(s.wanted, oid)
 	for _, o := range w.objects {
+		if r.GetOverflowing() {
+			o.lendLocked(r.GetValue())
+			continue
+		}
 		s.completeLocked(o, r.GetValue(), stored)
 	}
 	return nil

@@ -9,7 +9,10 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Put makes an object of an encoded Value, which it keeps.
+// cachedMax is the size up to which this process keeps a copy of every value that it puts.
+const cachedMax = 256
+
+// Put makes an object of an encoded Value, which it may keep.
 func (s *Session) Put(ctx context.Context, t id.Task, encoded []byte, b Blocker) (*Object, error) {
 	oid := t.Object(0)
 	m := mobulav1.Put{ObjectId: oid[:], Value: encoded}
@@ -31,6 +34,10 @@ func (s *Session) Put(ctx context.Context, t id.Task, encoded []byte, b Blocker)
 	if b := blockIn(encoded); b != nil {
 		s.store.cameLocked(b.GetSize())
 		o.state.Store(stateReady) // a get asks the node, which lets this process map the segment as a reader
+		return o, nil
+	}
+	if s.credit.overflowing && len(encoded) > cachedMax {
+		o.state.Store(stateReady)
 		return o, nil
 	}
 	s.resolveLocked(o, encoded)

@@ -377,16 +377,18 @@ class KillActor(_message.Message):
     def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: bool = ...) -> None: ...
 
 class Credit(_message.Message):
-    __slots__ = ("acked", "bytes", "count", "item_bytes")
+    __slots__ = ("acked", "bytes", "count", "item_bytes", "overflowing")
     ACKED_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     ITEM_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OVERFLOWING_FIELD_NUMBER: _ClassVar[int]
     acked: int
     bytes: int
     count: int
     item_bytes: int
-    def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ...) -> None: ...
+    overflowing: bool
+    def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: _Optional[bool] = ...) -> None: ...
 
 class Vacancy(_message.Message):
     __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall")
@@ -449,18 +451,20 @@ class Location(_message.Message):
     def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("sequence", "index", "object_id", "value", "size")
+    __slots__ = ("sequence", "index", "object_id", "value", "size", "overflowing")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    OVERFLOWING_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     index: int
     object_id: bytes
     value: bytes
     size: int
-    def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ...) -> None: ...
+    overflowing: bool
+    def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: _Optional[bool] = ...) -> None: ...
 
 class Notice(_message.Message):
     __slots__ = ("kind", "pid", "source", "lines")

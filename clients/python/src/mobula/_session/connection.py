@@ -331,6 +331,8 @@ class Connection(Objects):
 
     def _on_credit(self, payload: bytes) -> None:
         credit = session_pb2.Credit.FromString(payload)
+        if credit.count:
+            self._overflowing = credit.overflowing
         self._grant(credit.bytes, credit.count)
         self.work.items.grant(credit.item_bytes)
 

@@ -13,6 +13,7 @@ from mobula._session.shared_types import (
     IDS_MAX,
     INDEX_0,
     NOBODY_READS,
+    OVERFLOW_CACHE,
     PENDING,
     READY,
     RESULT_WINDOW,
@@ -56,6 +57,9 @@ class Objects(Core):
         self._used_bytes = self._used_count = 0
         self._starved: list[Waiter] = []  # waiters for submit credit
         self._unheld: set[bytes] = set()  # ids that are in _values only for a get, without a hold
+        self._overflowing = False  # the job's inline values overflow its budget
+        self._overflow: deque[tuple[bytes, int]] = deque()  # the ids and sizes of such values that have arrived, oldest first
+        self._overflow_bytes = 0
         self._unseen = {}
         self.failures = Failures(self, self._values, self._unseen, unhandled)
         self._consumed = 0
@@ -97,6 +101,8 @@ class Objects(Core):
         value = result.value
         self._consume(len(value))
         if not result.sequence:
+            if result.overflowing:
+                self._cache_overflow(result.object_id, len(value))
             self._on_answer(result.object_id, value)
             return
         target = self._pending.get(result.sequence)
@@ -114,6 +120,16 @@ class Objects(Core):
                 del self._pending[result.sequence]
         elif isinstance(target, Stream):
             self._on_item(target, result.index, value, result.sequence)
+
+    def _cache_overflow(self, oid: bytes, size: int) -> None:
+        """Counts a value that overflows the job's budget, and drops the oldest such values to make room for it. Needs the lock."""
+        while self._overflow and self._overflow_bytes + size > OVERFLOW_CACHE:
+            oldest, freed = self._overflow.popleft()
+            self._overflow_bytes -= freed
+            if self._values.get(oldest) and oldest not in self._unheld:
+                self._values[oldest] = READY
+        self._overflow_bytes += size
+        self._overflow.append((oid, size))
 
     def _on_item(self, stream: Stream, index: int, value: bytes, sequence: int) -> None:
         oid = stream.task_id + U32(index)

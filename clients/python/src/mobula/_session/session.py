@@ -17,6 +17,7 @@ from mobula._session.batching import pause_for, results_ahead
 from mobula._session.connection import Connection
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
 from mobula._session.shared_types import (
+    CACHED_MAX,
     FORMAT_ERROR,
     INDEX_0,
     PENDING,
@@ -216,7 +217,8 @@ class Session(Connection):
                 if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
                     self._await_credit(size)
                 conn = self._conn
-                self._values[oid] = value if inline else READY  # a reader of a stored value must ask the node, which then pins it
+                # A reader of a stored value must ask the node, which then pins it.
+                self._values[oid] = value if inline and not (self._overflowing and size > CACHED_MAX) else READY
                 self._used_bytes += size
                 self._used_count += 1
                 conn.out_bytes += length

@@ -22,6 +22,10 @@ Message = session_pb2.Execute | session_pb2.CancelTask | session_pb2.ActorGone |
 
 RESULT_WINDOW = 64 << 20
 """How many bytes of results the node may send before this process has consumed them."""
+OVERFLOW_CACHE = 64 << 20
+"""How many bytes this process keeps of the inline values that overflow the job's budget. It requests older ones again."""
+CACHED_MAX = 256
+"""The size up to which this process keeps a copy of every value that it puts."""
 ITEM_OVERHEAD = 512
 """The item credit that each stream item uses in addition to its size in bytes."""
 NOBODY_READS = 1 << 63

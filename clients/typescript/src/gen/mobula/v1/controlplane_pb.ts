@@ -3417,7 +3417,7 @@ export type PlaceBundlesRequest = Message<"mobula.v1.PlaceBundlesRequest"> & {
   from?: NodeRef | undefined;
 
   /**
-   * What the bundles need, from 1 to 1,000; at most 1,024 different resources.
+   * What the bundles need, from 1 to 16,384; at most 1,024 different resources.
    *
    * @generated from field: repeated mobula.v1.BundleDemand bundles = 2;
    */
@@ -3431,7 +3431,7 @@ export type PlaceBundlesRequest = Message<"mobula.v1.PlaceBundlesRequest"> & {
   strategy: PlacementGroupStrategy;
 
   /**
-   * Nodes that recently failed to reserve bundles, 16 bytes each and at most 1,000. They are not selected.
+   * Nodes that recently failed to reserve bundles, 16 bytes each and at most 16,384. They are not selected.
    *
    * @generated from field: repeated bytes avoid = 4;
    */

@@ -13,12 +13,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 )
 
-// puller is the node's own client of its object store. It writes pulled values into segments, and its session pins the values that peers
-// read.
+// storeClient is a client of the object store within the node. It writes pulled or moved values into segments, and its session pins the
+// values that the node reads.
 //
 // open and effect are called with the node's lock. All other methods may block, so they are called without the lock and take it when they
 // need it.
-type puller struct {
+type storeClient struct {
 	loop     *eventLoop
 	store    *objectstore.Store
 	log      *slog.Logger
@@ -34,16 +34,16 @@ type granted struct {
 	err   *objectstore.FullError
 }
 
-// open starts the puller's session with the object store.
-func (p *puller) open(loop *eventLoop, store *objectstore.Store, log *slog.Logger) error {
+// open starts the client's session with the object store.
+func (p *storeClient) open(loop *eventLoop, store *objectstore.Store, log *slog.Logger) error {
 	p.loop, p.store, p.log = loop, store, log
 	p.session, p.requests = objectstore.Session(loop.internalSession(nil).id), make(map[uint64]chan granted)
 	p.writer = segment.NewWriter(segment.WriterConfig{Name: "mobula-node"}, p)
 	return store.Open(p.session, id.Job{})
 }
 
-// close frees the puller's segments.
-func (p *puller) close() error {
+// close frees the client's segments.
+func (p *storeClient) close() error {
 	if p.writer == nil {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (p *puller) close() error {
 }
 
 // Grant implements segment.Granter.
-func (p *puller) Grant(ctx context.Context, size uint64) (segment.Grant, error) {
+func (p *storeClient) Grant(ctx context.Context, size uint64) (segment.Grant, error) {
 	answer := make(chan granted, 1)
 	var number uint64
 	var err error
@@ -96,7 +96,7 @@ func (g granted) result() (segment.Grant, error) {
 }
 
 // Announce implements segment.Granter.
-func (p *puller) Announce(g segment.Grant, f *os.File) error {
+func (p *storeClient) Announce(g segment.Grant, f *os.File) error {
 	f, err := wire.Dup(f)
 	if err != nil {
 		return err
@@ -109,16 +109,16 @@ func (p *puller) Announce(g segment.Grant, f *os.File) error {
 }
 
 // GiveBack implements segment.Granter.
-func (p *puller) GiveBack(number uint32) {
+func (p *storeClient) GiveBack(number uint32) {
 	p.loop.locked(func() {
 		if err := p.store.GiveBack(p.session, number); err != nil {
-			p.log.Error("cannot return a segment of pulled values to the store", "segment", number, "error", err)
+			p.log.Error("cannot return a segment of the node's own values to the store", "segment", number, "error", err)
 		}
 	})
 }
 
-// effect applies an effect of the object store. It returns false if the effect is not for the puller.
-func (p *puller) effect(e objectstore.Effect) bool {
+// effect applies an effect of the object store. It returns false if the effect is not for the client.
+func (p *storeClient) effect(e objectstore.Effect) bool {
 	if e.Session != p.session || p.session == 0 {
 		return false
 	}
@@ -139,8 +139,8 @@ func (p *puller) effect(e objectstore.Effect) bool {
 	return true
 }
 
-// free releases blocks of the puller's segments. If giveBack is set, it also returns empty segments to the store.
-func (p *puller) free(blocks []segment.Block, giveBack bool) {
+// free releases blocks of the client's segments. If giveBack is set, it also returns empty segments to the store.
+func (p *storeClient) free(blocks []segment.Block, giveBack bool) {
 	var errs []error
 	for _, b := range blocks {
 		errs = append(errs, p.writer.Free(b))
@@ -150,6 +150,6 @@ func (p *puller) free(blocks []segment.Block, giveBack bool) {
 		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
-		p.log.Error("cannot free the memory of pulled values", "error", err)
+		p.log.Error("cannot free the memory of the node's own values", "error", err)
 	}
 }
