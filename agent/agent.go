@@ -83,6 +83,8 @@ type Config struct {
 	// 5 % of the disk free, whichever is less.
 	SpillDir   string
 	SpillBytes *uint64
+	// Limits are the limits of jobs and workers.
+	Limits Limits `json:",omitzero"`
 	// MetricsPort is the local port on which Metrics serves the metrics of the node and its programs. 0 picks a free port, and nil serves
 	// no metrics.
 	MetricsPort *int
@@ -203,6 +205,9 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 func (a *Agent) open(ctx context.Context) error {
 	err := a.cfg.checkCluster()
 	if err != nil {
+		return err
+	}
+	if a.cfg.Limits, err = a.cfg.Limits.withEnvironment(); err != nil {
 		return err
 	}
 	if a.dir, err = openDirectory(a.cfg.Dir, a.cfg.Durable); err != nil {
@@ -365,8 +370,9 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		Labels: capacity.labels, Memory: capacity.memory, Logs: a.logs, SpillDir: spillDir, SpillBytes: spillBytes,
 		Logger: a.log, Tracer: a.tracer, OwnerGone: a.cfg.OwnerGone, FinalOutput: finalOutput, ControlPlane: a.records, OwnProcess: true,
 		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv, Shutdown: a.cfg.Shutdown, Persistent: a.cfg.Durable, PreviousEpoch: a.previousEpoch,
-		GPUMonitor: capacity.gpuMonitor,
+		GPUMonitor: capacity.gpuMonitor, JobBytes: a.cfg.Limits.JobBytes, JobTasks: a.cfg.Limits.JobTasks,
 	}
+	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	if a.cluster != nil {
 		a.cluster.Configure(&cfg)
 	}

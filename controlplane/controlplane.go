@@ -48,7 +48,7 @@ type Config struct {
 	DiskReserve uint64
 	// DiskTimeout is how long a caller waits for a stalled disk. After that, writes are refused until the disk responds. 0 is 3 s.
 	DiskTimeout time.Duration
-	// MaxStreams bounds the watches that are open at a time. 0 is 4,096.
+	// MaxStreams bounds the watches that are open at a time. 0 is service.DefaultMaxStreams.
 	MaxStreams int
 	// Lease is how long a node may miss heartbeats before it is marked dead. 0 means forever, for a standalone node.
 	Lease time.Duration

@@ -57,6 +57,7 @@ type upOptions struct {
 	store     size
 	spillDir  string
 	spill     size
+	limits    agent.Limits
 	resources []string
 	labels    map[string]string
 	metrics   int    // port
@@ -128,6 +129,9 @@ func (o *upOptions) flags(cmd *cobra.Command) {
 	f.Var(&o.store, "store-bytes", "capacity of the object store, such as 4GiB (default: 30 % of the memory of the machine or container)")
 	f.StringVar(&o.spillDir, "spill-dir", "", "directory to spill objects to when the object store is full (default: beside the node's logs, or the temporary directory)")
 	f.Var(&o.spill, "spill-bytes", "limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 1 GiB or 5 % of the disk is free, whichever is less)")
+	f.Var((*size)(&o.limits.JobBytes), "job-bytes", "memory for each job's unfinished tasks and small values; further values move to the object store (default: $MOBULA_JOB_BYTES, or 512MiB)")
+	f.IntVar(&o.limits.JobTasks, "job-tasks", 0, "limit on each job's unfinished tasks (default: $MOBULA_JOB_TASKS, or 4194304)")
+	f.IntVar(&o.limits.MaxWorkers, "max-workers", 0, "limit on worker processes that are not blocked in a get (default: $MOBULA_MAX_WORKERS, or at least 1024, and more on a large machine)")
 	f.StringArrayVar(&o.resources, "resource", nil, "custom resource, `name=quantity`; may be repeated")
 	f.StringToStringVar(&o.labels, "labels", nil, "node labels that tasks and actors can select, as comma-separated `name=value` pairs")
 	f.Lookup("labels").DefValue = "" // no "default []"
@@ -154,7 +158,7 @@ func given(cmd *cobra.Command, names ...string) bool {
 func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 	cfg := agent.Config{
 		Dir: o.dir, Durable: true, Discoverable: true, CPUs: o.cpus, Labels: o.labels, Memory: int64(o.memory), StoreBytes: uint64(o.store), SpillDir: o.spillDir, Build: buildVersion(),
-		Resources: make(map[string]float64), Listen: o.listen, Advertise: o.advertise, Join: o.join, MinimalWorkerEnv: o.bareEnv,
+		Resources: make(map[string]float64), Listen: o.listen, Advertise: o.advertise, Join: o.join, MinimalWorkerEnv: o.bareEnv, Limits: o.limits,
 	}
 	for _, text := range o.resources {
 		name, quantity, _ := strings.Cut(text, "=")

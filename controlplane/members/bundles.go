@@ -12,7 +12,7 @@ import (
 
 const (
 	// bundlesMax is the maximum number of bundles in a group, and of nodes in each list of a request.
-	bundlesMax = 1000
+	bundlesMax = state.MaxLiveNodes
 	// resourcesMax is the maximum number of different resources that the bundles of a group may need.
 	resourcesMax = 1024
 )

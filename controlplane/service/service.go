@@ -29,6 +29,9 @@ const (
 	bookmarkEvery = 1000
 )
 
+// DefaultMaxStreams allows for the largest cluster on one server. Each node has four streams, and as many are left for other clients.
+const DefaultMaxStreams = 8 * state.MaxLiveNodes
+
 // Handler implements ControlPlaneService.
 type Handler struct {
 	mobulav1.UnimplementedControlPlaneServiceServer
@@ -38,9 +41,9 @@ type Handler struct {
 	streams    atomic.Int64 // Streams that are open.
 }
 
-// New returns a handler for a store and its members. It serves at most maxStreams streams at a time; 0 is 4,096.
+// New returns a handler for a store and its members. It serves at most maxStreams streams at a time; 0 is DefaultMaxStreams.
 func New(s Store, m *members.Members, maxStreams int) *Handler {
-	return &Handler{store: s, members: m, maxStreams: int64(cmp.Or(maxStreams, 4096))}
+	return &Handler{store: s, members: m, maxStreams: int64(cmp.Or(maxStreams, DefaultMaxStreams))}
 }
 
 // Beat handles a node's heartbeat.

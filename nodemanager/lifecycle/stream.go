@@ -186,6 +186,17 @@ func (l *Machine) stall(x *Executor, j *Job) {
 	}
 }
 
+// ItemsStalled reports whether a producer has used up its credit because the job's items are over budget. yielded is the total size of
+// the items of those producers, which still grows while their readers read.
+func (j *Job) ItemsStalled() (yielded uint64, stalled bool) {
+	for _, x := range j.items.stalled {
+		if x.stalledBy == j && !x.disconnected && len(x.streams) > 0 && x.received >= x.Granted() {
+			yielded, stalled = yielded+x.received, true
+		}
+	}
+	return yielded, stalled
+}
+
 // itemsOverBudget reports whether a job's items have used up one of their budgets.
 func (l *Machine) itemsOverBudget(j *Job) bool {
 	return j.items.inline >= j.MaxBytes/inlineShare || j.items.stored >= l.cfg.StoreBytes/storedShare

@@ -27,7 +27,7 @@ func (d Devices) Append(to []uint32) []uint32 {
 // again.
 type Ledger struct {
 	set                *Set
-	total, free, taken []int64 // by column; columns interned after the ledger was created are absent and count as zero
+	total, free, taken []int64 // by column; columns beyond the last one of the capacity are absent and count as zero
 	devices            []int64 // free part of each GPU, in units
 }
 
@@ -43,7 +43,11 @@ func (s *Set) NewLedger(capacity Request) (*Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Ledger{set: s, total: make([]int64, s.Len()), taken: make([]int64, s.Len())}
+	columns := int(builtin)
+	for _, n := range needs {
+		columns = max(columns, int(n.column)+1)
+	}
+	l := &Ledger{set: s, total: make([]int64, columns), taken: make([]int64, columns)}
 	for _, n := range needs {
 		l.total[n.column] = n.amount
 	}

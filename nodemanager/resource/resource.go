@@ -31,10 +31,8 @@ const (
 	MaxDevices = 64
 	// MaxNameBytes is the length of the longest name of a custom resource.
 	MaxNameBytes = 256
-	// MaxColumns bounds the names that a Set interns, because names come from users and are never forgotten.
-	MaxColumns = 1024
-	// MaxShapes bounds the shapes that a Set interns, for the same reason.
-	MaxShapes = 1 << 16
+	// MaxColumns bounds the names that are in use at a time. It allows one for each node of the largest cluster.
+	MaxColumns = 1 << 14
 )
 
 // Column is the index of a resource in the vectors of a Set.
@@ -62,7 +60,7 @@ var (
 	ErrFraction = errors.New("a fractional GPU quantity must be below 1")
 	// ErrName: a name is empty, is too long, or names a built-in resource.
 	ErrName = errors.New("invalid name for a custom resource")
-	// ErrTooMany: there are more names, shapes or GPUs than the limits allow.
+	// ErrTooMany: there are more names or GPUs than the limits allow.
 	ErrTooMany = errors.New("too many different resources")
 )
 
@@ -187,11 +185,13 @@ func Format(c Column, amount int64) string {
 	return sign + strings.TrimRight(fmt.Sprintf("%d.%04d", amount/Unit, amount%Unit), "0")
 }
 
-// Set interns names to columns and requests to shapes.
+// Set interns names to columns and requests to shapes, until Sweep frees them.
 type Set struct {
 	names   []string
 	columns map[string]Column
 	shapes  map[string]*Shape
+	unused  []Column // the columns without a name, highest first
+	swept   int      // the number of shapes and names that the latest Sweep has kept
 }
 
 // NewSet returns a Set that knows the built-in columns.
@@ -222,9 +222,6 @@ func (s *Set) Shape(r Request) (*Shape, error) {
 	key := shapeKey(needs)
 	if known, ok := s.shapes[key]; ok {
 		return known, nil
-	}
-	if len(s.shapes) == MaxShapes {
-		return nil, &Error{Resource: "shape", Quantity: MaxShapes, Err: ErrTooMany}
 	}
 	shape := &Shape{needs: needs, set: s}
 	shape.cpu, shape.gpu = shape.Need(CPU), shape.Need(GPU)
@@ -259,7 +256,7 @@ func (s *Set) needs(r Request) ([]need, error) {
 			return nil, err
 		}
 	}
-	if len(s.names)+unknown > MaxColumns {
+	if len(s.columns)+unknown > MaxColumns {
 		return nil, &Error{Resource: "names", Quantity: MaxColumns, Err: ErrTooMany}
 	}
 	return s.collect(r, names), nil
@@ -282,9 +279,7 @@ func (s *Set) collect(r Request, names []string) []need {
 		}
 		c, known := s.columns[name]
 		if !known {
-			c = Column(len(s.names))
-			s.columns[name] = c
-			s.names = append(s.names, name)
+			c = s.addName(name)
 		}
 		add(c, r.Custom[name])
 	}

@@ -302,7 +302,9 @@ func (s *Scheduler) shareWith(j *Job, shape *resource.Shape) float64 {
 	share := j.share
 	for i := range shape.Len() {
 		c, amount := shape.At(i)
-		share = max(share, s.fraction(c, j.held[c]+amount))
+		if int(c) < len(j.held) { // A task of a pending placement group may need a resource that the node lacks.
+			share = max(share, s.fraction(c, j.held[c]+amount))
+		}
 	}
 	return share
 }

@@ -65,7 +65,7 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 
 // reportBlockedAfter is how long a class may go unserved before the caller is told that actors or pools hold the resources that it
 // needs.
-const reportBlockedAfter = 10 * second
+const reportBlockedAfter = 8 * second
 
 // reportForwardedBlockedAfter is the same delay for forwarded tasks. It is longer than most actor starts, during which an actor may hold
 // a CPU only for its placement.

@@ -120,6 +120,17 @@ func (s *Scheduler) explainQueued(e *Explanation, c *Class, now int64) {
 	}
 }
 
+// LacksWorker reports whether a job has queued tasks that lack only a worker, and whether MaxWorkers or MaxZeroResourceLanes is the reason.
+func (s *Scheduler) LacksWorker(j *Job) (lacks, atLimit bool) {
+	for c := j.ring.first; c != nil; c = c.ringLinks.next {
+		if c.spec.Shape.Empty() && c.running >= s.cfg.MaxZeroResourceLanes {
+			return true, true
+		}
+		lacks = lacks || s.fits(c) && c.group.pick() == nil
+	}
+	return lacks, lacks && s.atWorkerLimit()
+}
+
 // holders lists the classes that hold some of a column, grouped by job, oldest job first.
 func (s *Scheduler) holders(of []*resource.Ledger, c resource.Column) []Holder {
 	var holders []Holder

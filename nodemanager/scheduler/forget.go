@@ -1,6 +1,10 @@
 package scheduler
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+)
 
 // Forget records that no more tasks of a class will be submitted. The class is removed once it has no queued tasks and no lanes.
 func (s *Scheduler) Forget(c *Class) {
@@ -23,4 +27,15 @@ func (s *Scheduler) removeIfUnused(c *Class) {
 	isIt := func(d *Class) bool { return d == c }
 	c.job.ordered = slices.DeleteFunc(c.job.ordered, isIt)
 	c.group.classes = slices.DeleteFunc(c.group.classes, isIt)
+}
+
+// Shapes yields the fields Shape and Running of every class that has not been removed.
+func (s *Scheduler) Shapes(yield func(*resource.Shape) bool) {
+	for _, j := range s.jobs {
+		for _, c := range j.ordered {
+			if !yield(c.spec.Shape) || !yield(c.spec.Running) {
+				return
+			}
+		}
+	}
 }

@@ -88,3 +88,14 @@ type Config struct {
 	// adjustLimits lets a test change the limits before the node starts; nil changes nothing.
 	adjustLimits func(*limits)
 }
+
+// defaultWorkers returns the default of Scheduler.MaxWorkers: 16 for each core or one for each 64 MiB of the node's memory resource,
+// whichever is more. The memory monitor, and not this limit, protects a machine from workers that are too large.
+func (c *Config) defaultWorkers() int {
+	const least, most = 1024, 1 << 16
+	return min(max(least, 16*c.CPUs, int(c.Resources.Memory/(64<<20))), most)
+}
+
+// processesMax returns the limit of the worker pool, which follows from Scheduler.MaxWorkers. The scheduler does not count blocked workers,
+// so that nested tasks cannot deadlock. The pool has room for those too, but stops a recursion that never ends.
+func (c *Config) processesMax() int { return c.Scheduler.MaxWorkers + c.defaultWorkers() }

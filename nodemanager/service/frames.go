@@ -172,7 +172,7 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: fmt.Sprintf("this node does not know the query %T", q.GetKind()),
 		}
 	}
-	n.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
+	n.queries.reply(s, r)
 	return nil
 }
 

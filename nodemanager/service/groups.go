@@ -53,7 +53,11 @@ type placementGroups struct {
 const placementEnv = "\x00placement"
 
 // placementsMax limits the groups of a job that have not been removed. bundlesMax limits the bundles of a group.
-const placementsMax, bundlesMax = 10_000, 1000
+const placementsMax, bundlesMax = 10_000, 1 << 14
+
+// groupBytesMax limits the request for a group. The group's description must fit into a frame together with the node of each bundle, which
+// takes 18 bytes.
+const groupBytesMax = 720 << 10
 
 // placementGroup is this node's record of a placement group.
 type placementGroup struct {
@@ -112,6 +116,7 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 	if reason := pg.validate(s, q); reason != "" {
 		return badRequest(reason)
 	}
+	sweepResources(pg.shared)
 	total, err := pg.totalShape(q.GetBundles())
 	if err != nil {
 		return badRequest(fmt.Sprintf("placement group: %v", err))
@@ -188,6 +193,20 @@ func (pg *placementGroups) unreserve(p *placementGroup) {
 	} else {
 		pg.sched.Cancel(&p.task, pg.loop.now())
 	}
+	pg.forgetClass(p)
+}
+
+// forgetClass frees the scheduler's class of a group, unless another group with the same demand has that class too.
+func (pg *placementGroups) forgetClass(p *placementGroup) {
+	if p.task.Class == nil {
+		return
+	}
+	for _, other := range pg.byID {
+		if other != p && other.task.Class == p.task.Class && (other.lane != nil || other.task.State() != scheduler.Idle) {
+			return
+		}
+	}
+	pg.sched.Forget(p.task.Class)
 }
 
 // validate returns the reason why a request for a group is invalid, or "".
@@ -211,6 +230,8 @@ func (pg *placementGroups) validate(s *session, q *mobulav1.CreatePlacementGroup
 		return "the placement group already exists"
 	case len(q.GetBundles()) == 0 || len(q.GetBundles()) > bundlesMax:
 		return fmt.Sprintf("a placement group has 1 to %d bundles, not %d", bundlesMax, len(q.GetBundles()))
+	case q.SizeVT() > groupBytesMax:
+		return fmt.Sprintf("the bundles of a placement group take %d bytes, but the limit is %d: use fewer bundles or shorter names", q.SizeVT(), groupBytesMax)
 	case own >= placementsMax:
 		return fmt.Sprintf("the job already has %d placement groups, which is the limit", own)
 	case len(q.GetName()) > pg.limits.name:

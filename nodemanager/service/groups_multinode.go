@@ -330,7 +330,7 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 		t.routing.undecided, spec.UnmetConstraint = true, "its placement group waits for resources"
 		return
 	}
-	all, err := pg.poolOf(p.info.GetBundles())
+	usable, err := pg.poolOf(p.usableBundles(bundle))
 	here := false
 	for i, node := range s.nodes {
 		switch {
@@ -338,7 +338,7 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 		case slices.Contains(s.reserving, node): // It replaces a lost node. Until it has the bundle, it would report the group as removed.
 		case node == pg.id:
 			here = here || fitsBundle(p.pool, i, spec.Shape)
-		case err == nil && !fitsBundle(all, i, spec.Shape):
+		case err == nil && !fitsBundle(usable, i-max(bundle, 0), spec.Shape):
 		case !slices.Contains(t.routing.targets, node):
 			t.routing.targets = append(t.routing.targets, node)
 		}
@@ -351,6 +351,14 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 	t.routing.undecided = len(t.routing.targets) == 0 // The bundle's node is lost, and no new node is chosen yet.
 }
 
+// usableBundles returns the bundle with that index, or all bundles for -1.
+func (p *placementGroup) usableBundles(index int) []*mobulav1.Bundle {
+	if index == -1 {
+		return p.info.GetBundles()
+	}
+	return p.info.GetBundles()[index : index+1]
+}
+
 // fitsBundle reports whether a shape fits into a bundle of a pool when the bundle is unused. The bundle -1 stands for any.
 func fitsBundle(pool *resource.Pool, bundle int, shape *resource.Shape) bool {
 	return slices.ContainsFunc(pool.Bundle(bundle), func(l *resource.Ledger) bool { _, never := l.Infeasible(shape); return !never })
@@ -359,12 +367,12 @@ func fitsBundle(pool *resource.Pool, bundle int, shape *resource.Shape) bool {
 // checkFit returns an error if a template's tasks fit into none of the bundles that they may use. For a group on one node, the scheduler
 // finds that. A peer would only decline such a task, and the task would wait forever.
 func (pg *placementGroups) checkFit(t *template, shape *resource.Shape, p *placementGroup, bundle int) *mobulav1.ErrorValue {
-	pool, err := pg.poolOf(p.info.GetBundles())
+	pool, err := pg.poolOf(p.usableBundles(bundle))
 	if err != nil {
 		return badRequest(err.Error())
 	}
 	var shortage resource.Shortage
-	for _, l := range pool.Bundle(bundle) {
+	for _, l := range pool.Bundle(-1) {
 		var never bool
 		if shortage, never = l.Infeasible(shape); !never {
 			return nil

@@ -69,6 +69,7 @@ func open(t testing.TB, change ...func(*Config)) *world {
 // patient keeps the node's timers from firing, because a test may be stalled at any point. A test of a timer shortens that timer.
 func patient(l *limits) {
 	const never = time.Hour
+	l.waitCheck = never
 	l.claim, l.answer, l.peer, l.refusal = waitTimeout, waitTimeout, waitTimeout, refusalLifetimeMax
 	l.cancel, l.interrupt, l.barrier, l.transfer, l.reserve, l.spread = never, never, never, never, never, never
 }

@@ -73,6 +73,7 @@ type jobWorkers struct {
 	env          map[string]string
 	envs         map[string]map[string]string // the variables that templates add to env, by environment key
 	environments map[string]*environment      // the runtime environments that must be set up, by the same keys
+	launchError  error                        // why the latest attempt to create a process failed, or nil
 	prestarted   bool                         // the job's first task has caused more workers to start
 	preloaded    bool                         // a task has succeeded, so preloading no longer delays the first result
 }

@@ -48,7 +48,8 @@ func (jt *jobTable) warnBlocked(t *scheduler.Task) {
 	}
 	why := fmt.Sprintf("it needs %v, and actors or placement groups hold that: %s", t.Class.Spec().Shape, strings.Join(held, ", "))
 	if w.tmpl.job.firstWarning(why) {
-		jt.warn(w.tmpl.job, fmt.Sprintf("%s waits: %s.", w.describeOrigin(), why), "It will run when they release enough of it.")
+		jt.warn(w.tmpl.job, fmt.Sprintf("%s waits: %s.", w.describeOrigin(), why),
+			"It will run when they release enough of it. The flags --cpus, --gpus, --memory and --resource, or the options of init, give a node more.")
 	}
 }
 

@@ -211,6 +211,19 @@ func notStoredError(oid id.Object, err error) *mobulav1.ErrorValue {
 	}
 }
 
+// jobsAwaitingRoom returns the job of each pull, if any pull waits for room in the store.
+func (lt *locationTracker) jobsAwaitingRoom() (jobs []*job) {
+	if lt.store.Waiting(lt.puller.session) == 0 {
+		return nil
+	}
+	for _, t := range lt.byID {
+		if t.pull != nil {
+			jobs = append(jobs, jobOf(t.object))
+		}
+	}
+	return jobs
+}
+
 // pullerEffect applies an effect of the object store that is for the node's own session, and reports whether it was one.
 func (lt *locationTracker) pullerEffect(e objectstore.Effect) bool { return lt.puller.effect(e) }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime/debug"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -80,6 +81,7 @@ type Node struct {
 	reporter       *activityReporter
 	inspector      *inspector
 	stopper        *stopper
+	limitWarner    *limitWarner
 	statusBoard    *statusBoard
 	sessions       *sessionServer
 
@@ -128,12 +130,14 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 	}
 	if n.cfg.OwnProcess {
 		tuneCollector(n.ctx)
+		debug.SetMaxThreads(10_000 + n.cfg.processesMax()) // Go's default, and a thread that waits for each process.
 	}
 	n.loop.locked(func() {
 		n.workers.usePool(pool)
 		n.loop.goBackground(n.recorder.Run)
 		n.loop.goBackground(n.runControlEffects)
 		n.loop.goBackground(n.usage.run)
+		n.loop.goBackground(n.limitWarner.run)
 		if n.cfg.GPUMonitor != nil {
 			n.loop.goBackground(func() { n.usage.watchGPUs(pool) })
 		}
@@ -248,7 +252,7 @@ func openPool(n *Node) (processes, error) {
 	p, err := workerpool.Open(workerpool.Config{
 		Notify: func(e workerpool.Event) { n.processEvent(e.Process, e.Exit) },
 		Log:    n.output.onLine, Logs: n.cfg.Logs, Logger: n.cfg.Logger, OwnProcess: n.cfg.OwnProcess, InheritEnv: inherit,
-		StartBackoffMax: startBackoffMax,
+		StartBackoffMax: startBackoffMax, ProcessesMax: n.cfg.processesMax(),
 	})
 	if err != nil {
 		return nil, err

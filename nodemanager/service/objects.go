@@ -84,7 +84,7 @@ func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	}
 	v := e.Object.Value()
 	r := &ot.scratchResult
-	*r = mobulav1.Result{Sequence: e.Sequence, Size: v.Size}
+	*r = mobulav1.Result{Sequence: e.Sequence, Size: v.Size, Overflowing: overflows(v)}
 	if e.Sequence == 0 {
 		r.ObjectId = e.Object.ID[:]
 	} else {
@@ -92,9 +92,9 @@ func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 	}
 	size := uint64(len(v.Encoded))
 	asked := e.Sequence == 0 && !e.ReadyOnly
-	pushed := !e.ReadyOnly && !overflows(v) && s.flow.pushedBytes+size <= s.flow.mayPushBytes && (!v.Stored || e.Object.HeldBy(s.id) > 0 && !ot.store.UnderPressure() && ot.remote.get(e.Object.ID) == nil)
+	pushed := !e.ReadyOnly && !r.Overflowing && s.flow.pushedBytes+size <= s.flow.mayPushBytes && (!v.Stored || e.Object.HeldBy(s.id) > 0 && !ot.store.UnderPressure() && ot.remote.get(e.Object.ID) == nil)
 	if asked || pushed {
-		r.Value, r.Size, r.Overflowing = ot.overflow.encoded(e.Object), 0, overflows(v)
+		r.Value, r.Size = ot.overflow.encoded(e.Object), 0
 		if why := ot.remote.pullError(e.Object); why != nil {
 			r.Value = errorvalue.Encode(why)
 		} else if v.Stored {

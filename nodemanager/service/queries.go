@@ -89,12 +89,7 @@ func (qs *queryServer) answer(s *session, x *pendingQuery) (next *pendingQuery) 
 		default:
 			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: "control plane: " + status.Convert(err).Message()}
 		}
-		if r.SizeVT() > wire.MaxPayload {
-			r = &mobulav1.Reply{Id: r.GetId(), Error: &mobulav1.ErrorValue{
-				Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the answer is longer than 1 MiB", Hint: "ask for less: a longer prefix, a shorter value",
-			}}
-		}
-		qs.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
+		qs.reply(s, r)
 		all := &s.queries
 		if len(all.waiting) == 0 || qs.loop.session(s.id) != s {
 			all.underWay--
@@ -105,6 +100,17 @@ func (qs *queryServer) answer(s *session, x *pendingQuery) (next *pendingQuery) 
 		all.waiting, all.bytes = all.waiting[1:], all.bytes-next.size
 	})
 	return next
+}
+
+// reply sends the answer to a query. If the answer does not fit into a frame, it sends an error instead.
+func (qs *queryServer) reply(s *session, r *mobulav1.Reply) {
+	if r.SizeVT() > wire.MaxPayload {
+		r = &mobulav1.Reply{Id: r.GetId(), Error: &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the answer is longer than 1 MiB",
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Hint: "ask for less: a longer prefix, a shorter value, one placement group",
+		}}
+	}
+	qs.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
 }
 
 // keyValue does one operation on the key-value store. The caller must not hold the lock.

@@ -71,6 +71,7 @@ type limits struct {
 	peer      time.Duration // see stateapi.PeerTimeout
 	collect   time.Duration // see objectstore.Config.CollectInterval
 	stuck     time.Duration // see objectstore.Config.StuckMax
+	waitCheck time.Duration // see waitCheckInterval
 }
 
 // newLimits returns the limits of a node.
@@ -82,7 +83,7 @@ func newLimits(cfg Config) limits {
 	l := limits{
 		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000, backlog: backlogMax,
 		claim: answer, answer: answer, refusal: refusalLifetime, cancel: cancelGrace, interrupt: interruptGrace, lost: lostGrace,
-		barrier: barrierTimeout, transfer: transferTimeout, reserve: reserveTimeout, spread: spreadWait,
+		barrier: barrierTimeout, transfer: transferTimeout, reserve: reserveTimeout, spread: spreadWait, waitCheck: waitCheckInterval,
 		hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,
 	}
 	if cfg.adjustLimits != nil {
@@ -104,6 +105,14 @@ func (sh *shared) directory() string {
 	return os.TempDir()
 }
 
+// sweepResources frees the demands and resource names that no class of the scheduler uses. The caller must not be between the creation
+// of a shape and that of its class.
+func sweepResources(sh *shared) {
+	if sh.resources.SweepDue() {
+		sh.resources.Sweep(sh.sched.Ledger(), sh.sched.Shapes)
+	}
+}
+
 // clock returns the time on the node's clock: monotonic nanoseconds since the node started.
 func (sh *shared) clock() int64 { return int64(time.Since(sh.started)) }
 
@@ -120,6 +129,8 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	}
 	cfg.JobBytes, cfg.JobTasks, cfg.Memory = cmp.Or(cfg.JobBytes, 512<<20), cmp.Or(cfg.JobTasks, 4<<20), cfg.Memory.WithDefaults()
 	cfg.Scheduler.MaxStarting = cmp.Or(cfg.Scheduler.MaxStarting, max(startingMin, cfg.CPUs))
+	cfg.Scheduler.MaxWorkers = cmp.Or(cfg.Scheduler.MaxWorkers, cfg.defaultWorkers())
+	cfg.Scheduler.MaxZeroResourceLanes = cmp.Or(cfg.Scheduler.MaxZeroResourceLanes, cfg.Scheduler.MaxWorkers)
 	set := resource.NewSet()
 	ledger, err := set.NewLedger(cfg.Resources)
 	if err != nil {

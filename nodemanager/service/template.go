@@ -58,6 +58,7 @@ type templateRouting struct {
 	spread     bool                 // the tasks go to all nodes in turn
 	spreadTurn int                  // the node that got the last task
 	selection  selectionBackoff
+	classes    []*scheduler.Class // every class that the template has had
 
 	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
 	unbatched      int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches

@@ -61,13 +61,14 @@ func (tp *templateTable) onTemplate(s *session, m *mobulav1.Template) error {
 	switch {
 	case at < 0 || at > len(s.templates) || at < len(s.templates) && s.templates[at] != nil:
 		return &wire.ProtocolError{Reason: fmt.Sprintf("template %d after %d", m.GetId(), len(s.templates))}
-	case at >= tp.limits.templates:
+	case at >= tp.limits.templates && s.link == nil: // A peer registers the templates of all of its sessions and unfinished tasks.
 		return &wire.ProtocolError{Reason: fmt.Sprintf("more than %d templates", tp.limits.templates)}
 	case max(m.GetNumReturns(), uint32(max(0, m.GetOptions().GetNumReturns()))) > returnsMax:
 		return &wire.ProtocolError{Reason: fmt.Sprintf("%d results", m.GetNumReturns())}
 	case len(m.GetDescription()) > descriptionMax:
 		return &wire.ProtocolError{Reason: fmt.Sprintf("description of %d bytes", len(m.GetDescription()))}
 	}
+	sweepResources(tp.shared)
 	t := tp.intern(s, m)
 	t.uses++
 	if s.link != nil && t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
@@ -109,9 +110,9 @@ func (tp *templateTable) release(t *template) {
 	}
 	delete(t.job.templates.byNumber, t.number)
 	t.routing.refusals.stop()
-	if t.class != nil {
-		tp.sched.Forget(t.class)
-		delete(t.job.spillback.selection.unplaceable, t.class)
+	for _, c := range t.routing.classes {
+		tp.sched.Forget(c)
+		delete(t.job.spillback.selection.unplaceable, c)
 	}
 	if t.code != nil {
 		tp.dir.Drop(t.code)

@@ -64,6 +64,9 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 		spec.LocalOnly, spec.Forwarded = false, false
 	}
 	t.class = tp.sched.Class(j.sched, spec)
+	if !slices.Contains(t.routing.classes, t.class) {
+		t.routing.classes = append(t.routing.classes, t.class)
+	}
 	j.workers.envs[spec.Env] = variables
 	if !j.Ended() {
 		tp.artifacts.Pin(j.id, o.GetRuntimeEnv())

@@ -69,7 +69,7 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 	wt.loop.goBackground(func() {
 		p, err := wt.launch(spec)
 		wt.loop.locked(func() {
-			if err != nil {
+			if j.workers.launchError = err; err != nil {
 				delete(wt.byID, w.id)
 				if !errors.Is(err, workerpool.ErrClosed) && wt.ctx.Err() == nil && !j.Ended() && wt.startErrors[j.id] == nil { // Log it once per job, and not during a shutdown.
 					wt.log.Warn("worker could not be started", "job", j.id, "error", err)

@@ -562,7 +562,7 @@ export class Session {
     } else if (entry.asked === "ready" || value.length > 0) entry.asked = "";
     entry.submitted = false;
     entry.ready = true;
-    if (overflowing) this.#overflow.add(entry, value.length);
+    if (overflowing && value.length > 0) this.#overflow.add(entry, value.length);
     if (value.length > 0) entry.value = value;
     entry.notify();
   }

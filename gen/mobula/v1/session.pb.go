@@ -2340,7 +2340,7 @@ type Result struct {
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	// Size of the value if only readiness is reported.
 	Size uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
-	// In the answer to a Get: the inline value overflows its job's budget, so the client should drop its copy soon, and ask again if necessary.
+	// The inline value overflows its job's budget, so the client should drop its copy soon, and ask again if necessary.
 	Overflowing   bool `protobuf:"varint,6,opt,name=overflowing,proto3" json:"overflowing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

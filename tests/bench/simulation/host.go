@@ -35,13 +35,11 @@ const (
 	heartbeatInterval, loadInterval = time.Second, 50 * time.Millisecond
 	// lease is longer than a real one, because all nodes share a few cores.
 	lease = time.Minute
-	// watchesMax is above the control plane's default of 4,096, because each node has four watches.
-	watchesMax = 1 << 16
 )
 
 // serveControlPlane serves a control plane on a socket until the process exits.
 func serveControlPlane(socket string) error {
-	control, err := controlplane.Open(context.Background(), controlplane.Config{InMemory: true, Lease: lease, MaxStreams: watchesMax})
+	control, err := controlplane.Open(context.Background(), controlplane.Config{InMemory: true, Lease: lease})
 	if err != nil {
 		return err
 	}

@@ -428,7 +428,7 @@ func (s *Session) answerLocked(r *mobulav1.Result) error {
 	}
 	delete(s.wanted, oid)
 	for _, o := range w.objects {
-		if r.GetOverflowing() {
+		if r.GetOverflowing() && r.GetValue() != nil {
 			o.lendLocked(r.GetValue())
 			continue
 		}

@@ -158,7 +158,10 @@ _NOBODY = _Nobody()
 
 def take(ref: ObjectRef[T]) -> T:
     """Returns the value of a ref that has already arrived. If the value is an error, raises it."""
-    stored = ref._session.get_one(ref._id, 0)
+    try:
+        stored = ref._session.get_one(ref._id, 0)
+    except TimeoutError:  # This process has dropped its copy since the arrival, and the node sends another.
+        stored = ref._session.get((ref._id,), release_cpu=False)[0]
     value = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
     if stored.format == _values.ERROR:
         raise value  # type: ignore[misc]

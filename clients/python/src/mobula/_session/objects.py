@@ -100,9 +100,11 @@ class Objects(Core):
         result = session_pb2.Result.FromString(payload)
         value = result.value
         self._consume(len(value))
-        if not result.sequence:
-            if result.overflowing:
+        if result.overflowing:
+            self._overflowing = True
+            if value:
                 self._cache_overflow(result.object_id, len(value))
+        if not result.sequence:
             self._on_answer(result.object_id, value)
             return
         target = self._pending.get(result.sequence)

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from mobula._session.connection import Connection
 
 _CALL_SITES_MAX = 65_535
+_TEMPLATES_MAX = 65_535
 
 
 class Template:
@@ -60,6 +61,11 @@ class Registry:
                     self._give_back()
                     number = self._free.pop() if self._free else 0
                     highest = self._numbers if number else self._numbers + 1
+                    if highest > _TEMPLATES_MAX:
+                        raise ValueError(
+                            f"this process keeps {_TEMPLATES_MAX:,} different combinations of a function and its options, which is the limit: "
+                            "drop the results of options() after their calls"
+                        )
                     number = number or highest
                     out, data = connection.conn.out, frame(frames.TEMPLATE, tags.TEMPLATE_ID + varint(number) + content)
                     self._numbers = highest

@@ -45,6 +45,8 @@ _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
 _TASK_ID = tags.SUBMIT_TASK_ID + tags.TASK_ID
 _ACTOR_ID = tags.SUBMIT_ACTOR_ID + tags.TASK_ID
 _PUT = tags.PUT_OBJECT_ID + tags.OBJECT_ID
+_READ_BACK_SECONDS = 5.0
+"""The least time that a get allows for a ready value while the job's values overflow. Otherwise this process would have had a copy."""
 _RELEASES = 64
 """When this many releases are pending, the next submit or put sends them."""
 
@@ -328,6 +330,8 @@ class Session(Connection):
 
     def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool, pause: Callable[[], float] | None) -> bytes:
         """Waits for the value of a requested object."""
+        if deadline is not None and self._overflowing and self._values.get(oid) == READY:
+            deadline = max(deadline, time.monotonic() + _READ_BACK_SECONDS)
         while True:
             value = self._values.get(oid)
             if value:

@@ -1180,7 +1180,7 @@ export type Result = Message<"mobula.v1.Result"> & {
   size: bigint;
 
   /**
-   * In the answer to a Get: the inline value overflows its job's budget, so the client should drop its copy soon, and ask again if necessary.
+   * The inline value overflows its job's budget, so the client should drop its copy soon, and ask again if necessary.
    *
    * @generated from field: bool overflowing = 6;
    */

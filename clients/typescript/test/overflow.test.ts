@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+
+import * as mobula from "../src/index.js";
+import { heldBy } from "../src/refs.js";
+import { testNode } from "./cluster.js";
+import * as remote from "./remote.js";
+
+const LENGTH = 11_000;
+
+before(() => {
+  process.env.MOBULA_JOB_BYTES = "1MiB";
+  return testNode({ storeBytes: 16 << 20 });
+});
+after(() => mobula.shutdown());
+
+test("a program keeps more small values than its budget and the store, and few copies of them", async () => {
+  const puts: mobula.Ref<Float64Array>[] = [];
+  for (let i = 0; i < 500; i++) puts.push(await mobula.put(new Float64Array(LENGTH).fill(i)));
+  const results = puts.map((_, i) => remote.ones.remote(LENGTH + i));
+  const copies = () => [...puts, ...results].filter((ref) => heldBy(ref).entry.value).length;
+  assert.ok(copies() < 200);
+  for (const [i, ref] of puts.entries()) assert.equal((await mobula.get(ref))[LENGTH - 1], i);
+  for (const [i, ref] of results.entries()) assert.equal((await mobula.get(ref)).length, LENGTH + i);
+  assert.ok(copies() < 900);
+  for (const ref of puts.slice(200, 210)) {
+    assert.equal((await mobula.get(ref))[0], puts.indexOf(ref));
+    await mobula.get(remote.sum.remote(ref));
+  }
+  let items = 0;
+  for await (const _ of remote.blocks.stream(100, 8 * LENGTH)) items++;
+  assert.equal(items, 100);
+});

@@ -1,0 +1,164 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mobula-dev/mobula/internal/bytesize"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+const (
+	// waitCheckInterval is the time between two looks for work that waits for a limit.
+	waitCheckInterval = 2 * time.Second
+	// waitChecks is how many consecutive looks must find a wait. The warning therefore comes after six to eight seconds.
+	waitChecks = 4
+)
+
+// limitWarner warns a driver whose work waits for one of the node's limits. It samples the waits, and so adds nothing to the path of a task.
+//
+// Invariant: a job is warned once about each limit of this node, however many other warnings it has had.
+type limitWarner struct {
+	*shared
+	loop      *eventLoop
+	jobs      *jobTable
+	overflow  *overflowStore
+	locations *locationTracker
+
+	waits map[limitWait]waitSample // the waits that the latest look has found, and those that were reported
+}
+
+// limitKind is a limit for which work can wait.
+type limitKind uint8
+
+const (
+	limitJobBytes limitKind = iota
+	limitJobTasks
+	limitStore
+	limitItems
+	limitWorkers
+	limitProcesses
+)
+
+// limitWait says that a job waits for a limit.
+type limitWait struct {
+	job  *job
+	kind limitKind
+}
+
+// waitSample is the history of a wait.
+type waitSample struct {
+	checks   int
+	progress uint64 // a number that changes when one short wait has followed another
+}
+
+// run looks for waits until the node closes.
+func (lw *limitWarner) run() {
+	ticker := time.NewTicker(lw.limits.waitCheck)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-lw.ctx.Done():
+			return
+		case <-ticker.C:
+			lw.loop.locked(lw.check)
+		}
+	}
+}
+
+// check takes one look, and sends the warnings that are due.
+func (lw *limitWarner) check() {
+	found := lw.find()
+	for w, sample := range lw.waits {
+		if progress, waits := found[w]; w.job.Ended() || sample.checks < waitChecks && (!waits || progress != sample.progress) {
+			delete(lw.waits, w)
+		}
+	}
+	for w, progress := range found {
+		if w.job == nil || w.job.Ended() {
+			continue
+		}
+		lw.waits[w] = waitSample{checks: lw.waits[w].checks + 1, progress: progress}
+		if lw.waits[w].checks == waitChecks {
+			what, advice := lw.describe(w)
+			if lw.cfg.Network != nil {
+				advice += fmt.Sprintf(" This concerns node %v on %s.", lw.id, lw.cfg.Hostname)
+			}
+			lw.jobs.warn(w.job, what, advice)
+		}
+	}
+}
+
+// find returns the current waits, each with its waitSample.progress.
+func (lw *limitWarner) find() map[limitWait]uint64 {
+	found, grants := make(map[limitWait]uint64), lw.store.Grants()
+	for _, s := range lw.loop.allSessions() {
+		if lw.store.Waiting(objectstore.Session(s.id)) > 0 {
+			found[limitWait{s.job, limitStore}] = grants
+		}
+		switch f := &s.flow; {
+		case !f.starved || f.receivedBytes+wire.MaxPayload <= f.grantedBytes && f.receivedCount < f.grantedCount:
+		case s.job.budget.tasks >= s.job.budget.maxTasks:
+			found[limitWait{s.job, limitJobTasks}] = 0
+		default:
+			found[limitWait{s.job, limitJobBytes}] = grants
+		}
+	}
+	for _, j := range lw.locations.jobsAwaitingRoom() {
+		found[limitWait{j, limitStore}] = grants
+	}
+	for j := range lw.jobs.values() {
+		if yielded, stalled := j.ItemsStalled(); stalled {
+			found[limitWait{j, limitItems}] = yielded
+		}
+		switch lacks, atLimit := lw.sched.LacksWorker(j.sched); {
+		case atLimit:
+			found[limitWait{j, limitWorkers}] = 0
+		case lacks && j.workers.launchError != nil:
+			found[limitWait{j, limitProcesses}] = 0
+		}
+	}
+	return found
+}
+
+// describe returns the two lines of a warning.
+func (lw *limitWarner) describe(w limitWait) (what, advice string) {
+	budget, store := bytesize.Format(lw.cfg.JobBytes), bytesize.Format(lw.cfg.StoreBytes)
+	raiseBytes, raiseWorkers := raiseLimit("--job-bytes", "MOBULA_JOB_BYTES"), raiseLimit("--max-workers", "MOBULA_MAX_WORKERS")
+	const raiseStore = "Release refs that are not needed, or raise the node's --store-bytes or --spill-bytes, for which init has options too."
+	switch w.kind {
+	case limitJobBytes:
+		what = fmt.Sprintf("Calls and puts wait, because unfinished tasks and small values fill the job's budget of %s.", budget)
+		if lw.overflow.refused() {
+			return what + fmt.Sprintf(" The object store of %s has no room for the values.", store), raiseStore + " " + raiseBytes
+		}
+		return what, raiseBytes
+	case limitJobTasks:
+		return fmt.Sprintf("Calls and puts wait, because the job has reached its limit of %d unfinished tasks.", lw.cfg.JobTasks),
+			raiseLimit("--job-tasks", "MOBULA_JOB_TASKS")
+	case limitStore:
+		return fmt.Sprintf("A value waits for room, because the object store of %s is full.", store), raiseStore
+	case limitItems:
+		return fmt.Sprintf("A stream waits for its reader, because the job's items fill half of its budget of %s, or a quarter of the object store of %s.",
+			budget, store), "Read and release the items, or raise the node's --job-bytes (MOBULA_JOB_BYTES) or --store-bytes."
+	case limitWorkers:
+		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d workers.", lw.cfg.Scheduler.MaxWorkers), raiseWorkers
+	case limitProcesses:
+		err := w.job.workers.launchError
+		what = fmt.Sprintf("Tasks or actors wait, because no further worker can be started: %v.", err)
+		if _, ok := errors.AsType[*workerpool.LimitError](err); ok {
+			return what, "Many workers are blocked in a get. " + raiseWorkers
+		}
+		return what, "Check the node's limits on open files and on processes (ulimit -n and ulimit -u)."
+	default:
+		panic(fmt.Sprintf("invariant: limit %d", w.kind))
+	}
+}
+
+// raiseLimit says how to raise a limit.
+func raiseLimit(flag, variable string) string {
+	return fmt.Sprintf("To raise the limit, start the node with %s, or set %s for the node that init starts.", flag, variable)
+}

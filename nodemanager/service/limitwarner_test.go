@@ -1,0 +1,93 @@
+package service
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+// spendCredit sends puts until the first credit is nearly used up.
+func (p *peer) spendCredit() {
+	for range creditWindow/len(large) - 2 {
+		p.release(p.put(value(large)))
+	}
+}
+
+func TestAWaitForALimitIsReportedOnceWithItsFlag(t *testing.T) {
+	t.Parallel()
+	if latest := waitChecks * waitCheckInterval; latest >= 10*time.Second {
+		t.Errorf("a warning may take %v", latest)
+	}
+	submit := func(w *world) *peer {
+		d := w.driver()
+		d.submit(d.template(aFunction))
+		d.spendCredit()
+		return d
+	}
+	twoTasks := func(refusal error) func(*world) *peer {
+		return func(w *world) *peer {
+			d, wk := w.pythonDriver()
+			w.procs.mu.Lock()
+			w.procs.refuse = refusal
+			w.procs.mu.Unlock()
+			f := d.template(aFunction, inPython)
+			wk.executes(d.submit(f))
+			d.submit(f)
+			return d
+		}
+	}
+	for name, c := range map[string]struct {
+		flag   string
+		config func(*Config)
+		wait   func(*world) *peer
+	}{
+		"budget":    {"--job-bytes", func(c *Config) { c.JobBytes = 1 }, submit},
+		"tasks":     {"--job-tasks", func(c *Config) { c.JobTasks = 1 }, submit},
+		"workers":   {"--max-workers", func(c *Config) { c.Scheduler.MaxWorkers = 1 }, twoTasks(nil)},
+		"processes": {"--max-workers", fourCPUs, twoTasks(&workerpool.LimitError{Max: 1})},
+		"items": {"--job-bytes", narrow, func(w *world) *peer {
+			d, wk := w.pythonDriver()
+			c := d.submit(d.template(aFunction, streaming))
+			wk.flood(d, c, wk.executes(c), 1)
+			return d
+		}},
+		"store": {"--store-bytes", withLimits(func(l *limits) { l.stuck = time.Hour }), func(w *world) *peer {
+			d, wk := w.pythonDriver()
+			wk.room(40 << 20)
+			wk.send(&mobulav1.GrantRequest{Id: 7, Bytes: 40 << 20})
+			return d
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := open(t, fourCPUs, c.config)
+			d := c.wait(w)
+			d.silence()
+			await(t, func() string {
+				unmet := "nothing waits"
+				w.locked(func(n *Node) {
+					if len(n.limitWarner.find()) > 0 && !n.overflow.moving {
+						unmet = ""
+					}
+				})
+				return unmet
+			})
+			look := func(times int) {
+				for range times {
+					w.locked(func(n *Node) { n.limitWarner.check() })
+				}
+			}
+			look(waitChecks - 1)
+			d.silence()
+			look(1)
+			if got := strings.Join(expect[*mobulav1.Notice](d).GetLines(), " "); !strings.Contains(got, c.flag) {
+				t.Errorf("the warning is %q", got)
+			}
+			look(2 * waitChecks)
+			d.silence()
+		})
+	}
+}
