@@ -7,7 +7,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 )
 
-func TestAutoFindsTheNodeOfAProgram(t *testing.T) {
+func TestAutoFindsTheNodeOfAProgram(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	state := newDir(t)
 	env := []string{"XDG_STATE_HOME=" + state, "XDG_RUNTIME_DIR=" + state, "TMPDIR=" + state, addressVariable + "=", "RAY_ADDRESS="}
 	for _, kv := range env {

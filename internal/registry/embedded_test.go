@@ -32,7 +32,7 @@ func wantAny(t *testing.T, want fakeNode) {
 	}
 }
 
-func TestAnEmbeddedNodeIsFoundOnlyOnRequestAndLast(t *testing.T) {
+func TestAnEmbeddedNodeIsFoundOnlyOnRequestAndLast(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	newMachine(t)
 	wantAny(t, embed(t, os.Getpid()))
 	if node, err := Find(t.Context(), Auto); !errors.Is(err, errNoNode) {
@@ -48,7 +48,7 @@ func TestAnEmbeddedNodeIsFoundOnlyOnRequestAndLast(t *testing.T) {
 	}
 }
 
-func TestOfSeveralEmbeddedNodesOnlyThatOfAnAncestorIsChosen(t *testing.T) {
+func TestOfSeveralEmbeddedNodesOnlyThatOfAnAncestorIsChosen(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	newMachine(t)
 	a, b := embed(t, unrelated), embed(t, unrelated+1)
 	if _, err := FindAny(t.Context(), Auto); err == nil || !strings.Contains(err.Error(), a.dir) || !strings.Contains(err.Error(), b.dir) {
@@ -58,7 +58,7 @@ func TestOfSeveralEmbeddedNodesOnlyThatOfAnAncestorIsChosen(t *testing.T) {
 	wantAny(t, embed(t, os.Getpid()))
 }
 
-func TestTheEntryOfAKilledEmbeddedNodeIsIgnoredAndRemoved(t *testing.T) {
+func TestTheEntryOfAKilledEmbeddedNodeIsIgnoredAndRemoved(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	newMachine(t)
 	killed := embed(t, os.Getpid())
 	_ = killed.socket.Close()
@@ -71,7 +71,7 @@ func TestTheEntryOfAKilledEmbeddedNodeIsIgnoredAndRemoved(t *testing.T) {
 	}
 }
 
-func TestASlurmJobFindsOnlyItsOwnEmbeddedNode(t *testing.T) {
+func TestASlurmJobFindsOnlyItsOwnEmbeddedNode(t *testing.T) { //nolint:paralleltest // It sets environment variables.
 	newMachine(t)
 	for _, job := range []string{"", "1", "2"} {
 		t.Setenv("SLURM_JOB_ID", job)
