@@ -1,6 +1,15 @@
+import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { useBeside } from "./versions.js";
+import { emptyProject, PACKAGE } from "./project.js";
 
-// versions.slow.ts has the other versions.
-test("a project with TypeScript 5 can use the package", (t) => useBeside(t, ["typescript@5.9.3", "@types/node@20.19.0", "@opentelemetry/api@1.9.0"]));
+// versions.slow.ts installs the package beside each version of TypeScript.
+test("the packed client and that of a git URL accept any TypeScript, and depend on no unpublished package", async (t) => {
+  const { sh } = emptyProject(t, {});
+  await sh(`node "${PACKAGE}/pack.js" .`);
+  for (const command of ["tar -xzOf mobula-[0-9]*.tgz package/package.json", `cat "${PACKAGE}/../../package.json"`]) {
+    const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(await sh(command));
+    assert.equal(peerDependencies.typescript, "*");
+    assert.doesNotMatch(Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }).join(), /mobula/);
+  }
+});

@@ -45,9 +45,6 @@ export async function useBeside(t: TestContext, packages: readonly string[]): Pr
     ...stubs(),
   });
   await sh(`node "${PACKAGE}/pack.js" .; npm install --save-dev --save-exact '${packages.join("' '")}'; npm install --prefer-offline mobula-*.tgz`);
-  const manifest = JSON.parse(await sh("cat node_modules/mobula/package.json"));
-  const wanted = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies, ...manifest.peerDependencies });
-  assert.doesNotMatch(wanted.join(), /mobula/, "npm would look for an unpublished package in the registry");
 
   // Before TypeScript 5.7, @bufbuild/protobuf needs skipLibCheck. That option is off here, because it would also hide errors in this package's types.
   const errors = await sh("node_modules/.bin/tsc || true");
