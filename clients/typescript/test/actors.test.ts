@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
-import { eventually, testNode } from "./cluster.js";
+import { testNode } from "./cluster.js";
+import { eventually } from "./framework.js";
 import { exitFromTask, HalfStore, RemoteGates, RemoteStore } from "./stateful.js";
 
 const { get } = mobula;

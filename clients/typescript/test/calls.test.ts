@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
-import { eventually, GO_PROGRAM, lives, testNode } from "./cluster.js";
+import { GO_PROGRAM, lives, testNode } from "./cluster.js";
+import { eventually } from "./framework.js";
 
 interface Counter {
   add(by: number): number;

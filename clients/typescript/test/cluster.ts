@@ -23,22 +23,11 @@ async function remoteTestNode({ numCpus = 2, storeBytes, ...options }: InitOptio
   copyFileSync(join(TESTS, "functions.py"), join(directory, "functions.py"));
   process.chdir(directory);
   process.env.MOBULA_RECONNECT_GRACE_SECONDS = "10"; // A driver cannot tell a killed node from a network that is down.
-  const gateway = startGateway(directory, ["--cpus", String(numCpus), ...(storeBytes ? ["--store-bytes", String(storeBytes)] : [])]);
-  process.once("exit", () => {
-    gateway.stop();
-    rmSync(directory, { recursive: true, force: true });
-  });
+  const gateway = await startGateway(directory, ["--cpus", String(numCpus), ...(storeBytes ? ["--store-bytes", String(storeBytes)] : [])]);
+  process.once("exit", () => rmSync(directory, { recursive: true, force: true }));
   process.env.RAY_AUTH_TOKEN = gateway.token;
   const host = process.env.MOBULA_TEST_REMOTE === "cut" ? await startCutProxy(gateway.host) : gateway.host;
   return init({ ...options, address: `mobula://${host}`, project: false });
-}
-
-/** Looks until something is so, for a minute at most. */
-export async function eventually(what: string, isSo: () => boolean): Promise<void> {
-  for (const end = performance.now() + 60_000; !isSo(); ) {
-    if (performance.now() > end) throw new Error(`within a minute it was not so that ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
 }
 
 /** Reports whether a process lives. */

@@ -39,7 +39,7 @@ for await (const block of worker.blocks.stream(new Uint8Array(3_000_001).fill(7)
 console.error(JSON.stringify({ ...seen, blocks, actors: (await mobula.listActors()).length }));
 `;
 
-before(() => {
+before(async () => {
   Object.assign(process.env, {
     MOBULA_ADDRESS: "",
     RAY_ADDRESS: "",
@@ -47,14 +47,14 @@ before(() => {
     npm_config_offline: "true",
     npm_config_cache: join(home, "cache"),
   });
-  gateway = startGateway(home, ["--cpus", "1", "--store-bytes", String(64 << 20)]);
+  gateway = await startGateway(home, ["--cpus", "1", "--store-bytes", String(64 << 20)]);
   process.env.RAY_AUTH_TOKEN = gateway.token;
   process.env.TMPDIR = home; // A relay that is killed leaves its directory behind.
   process.chdir(home);
 });
 afterEach(() => mobula.shutdown());
-after(() => {
-  gateway?.stop();
+after(async () => {
+  await gateway?.node.run("down");
   rmSync(home, { recursive: true, force: true });
 });
 

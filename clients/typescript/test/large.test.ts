@@ -3,7 +3,8 @@ import { readdirSync, readlinkSync } from "node:fs";
 import { test } from "node:test";
 
 import * as mobula from "../src/index.js";
-import { eventually, testNode } from "./cluster.js";
+import { testNode } from "./cluster.js";
+import { eventually } from "./framework.js";
 import * as remote from "./remote.js";
 
 const N = 1_000_000; // numbers, of 8 MB

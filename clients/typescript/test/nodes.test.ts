@@ -3,6 +3,7 @@ import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
 import { TESTS } from "./cluster.js";
+import { eventually } from "./framework.js";
 import { Meter, parentPid, parentPidIn, RemoteGates } from "./stateful.js";
 
 const { get, kv, metrics } = mobula;
@@ -20,11 +21,13 @@ after(() => cluster.stop());
 
 /** Reads a value until it satisfies a condition, for at most a minute. */
 async function until<T>(read: () => Promise<T>, isSo: (value: T) => boolean): Promise<T> {
-  for (const end = performance.now() + 60_000; ; await new Promise((resolve) => setTimeout(resolve, 50))) {
-    const value = await read();
-    if (isSo(value)) return value;
-    assert.ok(performance.now() < end, `${isSo} did not become true for ${JSON.stringify(value)}`);
-  }
+  let value!: T;
+  const look = async () => {
+    value = await read();
+    return isSo(value);
+  };
+  await eventually(() => `${isSo} for ${JSON.stringify(value)}`, look);
+  return value;
 }
 
 test("tasks run in the bundle that they name, until the group is removed", async () => {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFile, spawnSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,8 +7,10 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import * as mobula from "../src/index.js";
-import { eventually, lives, TESTS, testNode } from "./cluster.js";
+import { lives, TESTS, testNode } from "./cluster.js";
+import { eventually, NodeProcess } from "./framework.js";
 
+const binary = process.env.MOBULA_BINARY ?? "mobula";
 const run = promisify(execFile);
 const index = new URL("../src/index.js", import.meta.url).href;
 
@@ -76,13 +78,10 @@ test("a program that fails leaves nothing behind", async () => {
 });
 
 test("a node that runs is used by its directory", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
-  const node = promisify(execFile)(process.env.MOBULA_BINARY ?? "mobula", ["up", "--dir", directory, "--cpus", "1"]);
-  node.catch(() => {});
+  const node = await new NodeProcess(binary, ["up", "--cpus", "1"]).ready();
   try {
-    await eventually("the node answers", () => spawnSync(node.child.spawnfile, ["status", "--address", directory]).status === 0);
     process.chdir(TESTS);
-    const cluster = await mobula.init({ address: directory, namespace: "tests" });
+    const cluster = await mobula.init({ address: node.directory, namespace: "tests" });
     assert.equal(cluster.namespace, "tests");
     await assert.rejects(mobula.init(), { code: "ALREADY_EXISTS" });
     assert.equal(await mobula.get(mobula.pythonFunction("functions", "add").remote("a", "b")), "ab");
@@ -90,9 +89,7 @@ test("a node that runs is used by its directory", async () => {
     assert.throws(() => mobula.pythonFunction("functions", "add").remote(1, 2), { code: "SESSION_CLOSED" });
     assert.equal(lives(cluster.nodePid), true, "a node that others may use goes on");
   } finally {
-    node.child.kill("SIGTERM");
-    await node.catch(() => {});
-    rmSync(directory, { recursive: true, force: true });
+    await node.kill("SIGTERM");
   }
 });
 
@@ -107,25 +104,19 @@ test("room in the object store is free again when refs are dropped, and what wai
 });
 
 test("the driver of a stopped job learns who stopped it", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
-  const binary = process.env.MOBULA_BINARY ?? "mobula";
-  const node = run(binary, ["up", "--dir", directory, "--cpus", "1"]);
-  node.catch(() => {});
+  const node = await new NodeProcess(binary, ["up", "--cpus", "1"]).ready();
   try {
-    await eventually("the node answers", () => spawnSync(binary, ["status", "--address", directory]).status === 0);
     process.chdir(TESTS);
-    await mobula.init({ address: directory });
-    const jobs = () => JSON.parse(spawnSync(binary, ["list", "jobs", "--json", "--address", directory], { encoding: "utf8" }).stdout).jobs;
-    await eventually("the job is listed", () => jobs().length === 1);
+    await mobula.init({ address: node.directory });
+    const jobs = async () => JSON.parse(await node.run("list", "jobs", "--json")).jobs;
+    await eventually("the job is listed", async () => (await jobs()).length === 1);
     const waits = mobula.get(mobula.pythonFunction("functions", "sleep").remote(600));
     const stopped = assert.rejects(waits, { code: "SESSION_CLOSED", message: /was stopped by .* \(mobula stop\)/ });
-    await run(binary, ["stop", jobs()[0].job_id, "--address", directory]);
+    await node.run("stop", (await jobs())[0].job_id);
     await stopped;
   } finally {
     await mobula.shutdown();
-    node.child.kill("SIGTERM");
-    await node.catch(() => {});
-    rmSync(directory, { recursive: true, force: true });
+    await node.kill("SIGTERM");
   }
 });
 

@@ -1,28 +1,28 @@
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
 import { TESTS } from "./cluster.js";
 import { bytes, Device, gpus, variables } from "./devices.js";
+import { eventually, NodeProcess } from "./framework.js";
 
 const program = process.env.MOBULA_BINARY ?? join(TESTS, "../../../bin/mobula");
 const home = mkdtempSync(join(tmpdir(), "mobula-test-"));
-const directory = join(home, "node");
+let head: NodeProcess;
 let address = "";
 
-before(() => {
+before(async () => {
   Object.assign(process.env, { XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, TMPDIR: home, MOBULA_ADDRESS: "", RAY_ADDRESS: "" });
   const env = { ...process.env, CUDA_VISIBLE_DEVICES: "5,GPU-abc", AWS_REGION: "node", HF_TOKEN: "node", MOBULA_JOIN_TOKEN: "secret" };
-  const banner = execFileSync(program, ["up", "-d", "--dir", directory, "--listen", "127.0.0.1", "--cpus", "2", "--gpus", "2"], { env });
-  address = /mobula join (\S+)/.exec(banner.toString())?.[1] ?? "";
+  head = await new NodeProcess(program, ["up", "--listen", "127.0.0.1", "--cpus", "2", "--gpus", "2"], { env, parent: dirname(home) }).ready();
+  address = head.joinArguments()[1] ?? "";
 });
 afterEach(() => mobula.shutdown());
-after(() => {
-  execFileSync(program, ["down", "--address", directory]);
+after(async () => {
+  await head.run("down");
   rmSync(home, { recursive: true, force: true });
 });
 
@@ -33,7 +33,7 @@ async function nodeOf(options: mobula.InitOptions): Promise<string> {
 }
 
 test("init finds this machine's node by host and port, by auto, and by RAY_ADDRESS", async (t) => {
-  const node = await nodeOf({ address: directory });
+  const node = await nodeOf({ address: head.directory });
   assert.equal(await nodeOf({ address }), node);
   assert.equal(await nodeOf({ address: "auto" }), node);
   await assert.rejects(mobula.init({ address: "127.0.0.1:1" }), { code: "UNAVAILABLE", message: /mobula join 127\.0\.0\.1:1/ });
@@ -45,7 +45,7 @@ test("init finds this machine's node by host and port, by auto, and by RAY_ADDRE
 
 test("a program starts its own node, with a warning, when RAY_ADDRESS is that of another cluster", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
-  const node = await nodeOf({ address: directory });
+  const node = await nodeOf({ address: head.directory });
   process.env.RAY_ADDRESS = "127.0.0.1:1";
   t.after(() => delete process.env.RAY_ADDRESS);
   assert.notEqual(await nodeOf({ numCpus: 0 }), node);
@@ -55,7 +55,7 @@ test("a program starts its own node, with a warning, when RAY_ADDRESS is that of
 
 test("init warns of options that a running node cannot honour, and of unknown ones", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
-  await nodeOf({ address: directory, numCpus: 0, storeBytes: 1 << 20, numCPUs: 1 } as mobula.InitOptions);
+  await nodeOf({ address: head.directory, numCpus: 0, storeBytes: 1 << 20, numCPUs: 1 } as mobula.InitOptions);
   const [unknown, unused, ...others] = warn.mock.calls.map((call) => String(call.arguments[0]));
   assert.equal(unknown, "init has no option numCPUs");
   assert.match(String(unused), /^init ignores numCpus, storeBytes: this program uses the node at /);
@@ -83,17 +83,16 @@ test("a worker sees only its own GPUs, by CUDA's names", async () => {
 });
 
 test("a job fails if its program has set an exit code", async (t) => {
-  await mobula.init({ address: directory, namespace: "failing" });
+  await mobula.init({ address: head.directory, namespace: "failing" });
   t.after(() => {
     process.exitCode = undefined;
   });
   process.exitCode = 3;
   await mobula.shutdown();
   type Job = { namespace: string; state: string; cause: string };
-  let job: Job | undefined;
-  for (const end = Date.now() + 60_000; (job?.state ?? "running") === "running" && Date.now() < end; ) {
-    const { jobs } = JSON.parse(execFileSync(program, ["list", "jobs", "--json", "--address", directory]).toString()) as { jobs: Job[] };
-    job = jobs.find(({ namespace }) => namespace === "failing");
-  }
-  assert.deepEqual([job?.state, job?.cause], ["failed", "the driver exited with status 3"]);
+  const job = await eventually("the job has finished", async () => {
+    const { jobs } = JSON.parse(await head.run("list", "jobs", "--json")) as { jobs: Job[] };
+    return jobs.find(({ namespace, state }) => namespace === "failing" && state !== "running");
+  });
+  assert.deepEqual([job.state, job.cause], ["failed", "the driver exited with status 3"]);
 });

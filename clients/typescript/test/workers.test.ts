@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
-import { eventually, lives, testNode } from "./cluster.js";
+import { lives, testNode } from "./cluster.js";
+import { eventually } from "./framework.js";
 import * as remote from "./remote.js";
 
 const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
@@ -112,7 +113,9 @@ test("a task whose deadline passes is notified by its signal", async () => {
     assert.ok(timeoutMs < 120_000, "no task has started before its deadline");
     const file = join(directory, `deadline ${timeoutMs}`);
     await assert.rejects(mobula.get(remote.wait.options({ timeoutMs }).remote(file)), { code: "DEADLINE_EXCEEDED" });
-    if (existsSync(file)) return eventually("the task was told", () => /^MobulaError: /.test(written(file)));
+    if (!existsSync(file)) continue;
+    await eventually("the task was told", () => /^MobulaError: /.test(written(file)));
+    return;
   }
 });
 

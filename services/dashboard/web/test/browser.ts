@@ -6,7 +6,7 @@ import { delimiter, join } from "node:path";
 
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
-import { PATIENCE_MS } from "./cluster.js";
+import { eventually, PATIENCE_MS } from "./cluster.js";
 
 export function launch(): Promise<Browser> {
   const executablePath = (process.env.PATH ?? "")
@@ -90,10 +90,9 @@ export class Tab {
       [...document.querySelectorAll<HTMLTableRowElement>(`table[aria-label="${name}"] tr`)].some((row) =>
         new RegExp(source ?? "").test([...row.cells].map((cell) => cell.textContent?.trim()).join(" | ")),
       );
-    for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await this.page.waitForTimeout(50)) {
-      if (await this.page.evaluate(match, [table, pattern.source])) return;
-    }
-    assert.fail(`no row of ${table} matches ${pattern}:\n${await this.page.locator("body").innerText()}`);
+    await eventually("the row appears", () => this.page.evaluate(match, [table, pattern.source])).catch(async (cause) => {
+      throw new Error(`no row of ${table} matches ${pattern}:\n${await this.page.locator("body").innerText()}`, { cause });
+    });
   }
 
   /** Presses the button of an action, and then the one that confirms it. */

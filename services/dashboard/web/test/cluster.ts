@@ -6,9 +6,10 @@ import { once } from "node:events";
 import { accessSync, constants, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+
+import * as framework from "./framework.js";
 
 /** How long a test waits for a condition. A shorter time helps while you work on a test that fails. */
 export const PATIENCE_MS = Number(process.env.MOBULA_TEST_PATIENCE_MS) || 90_000;
@@ -22,16 +23,10 @@ export const JOB_LINE = /^job ([0-9a-f]{32})$/m;
 const MOBULA = process.env.MOBULA_BINARY || join(WEB, "../../../bin/mobula");
 const PYTHON = process.env.MOBULA_PYTHON || join(WEB, "../../../.venv/bin/python");
 
-/** Waits until `look` returns something truthy, and returns that. */
-export async function eventually<T>(what: string | (() => string), look: () => T | Promise<T>): Promise<NonNullable<T>> {
-  for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await sleep(50)) {
-    const found = await look();
-    if (found) return found;
-  }
-  throw new Error(`timed out waiting for ${typeof what === "string" ? what : what()}`);
-}
+/** Waits for PATIENCE_MS by default, because a browser is slow on a busy machine. */
+export const eventually: typeof framework.eventually = (what, look, timeoutMs = PATIENCE_MS) => framework.eventually(what, look, timeoutMs);
 
-/** Process is a node, a program or a server that a test has started. */
+/** Process is a program or a server that a test has started. */
 export class Process {
   /** What it has written to both of its streams. */
   output = "";
@@ -46,10 +41,6 @@ export class Process {
         this.output += data;
       });
     }
-  }
-
-  get pid(): number | undefined {
-    return this.#child.pid;
   }
 
   /** Waits until the output matches, and returns the pattern's first group. */
@@ -68,31 +59,32 @@ export class Process {
 }
 
 /** On a disk that other suites write to, one fsync can take longer than a node's lease. So the nodes' files are in memory if possible. */
-function temporaryDirectory(): string {
+function temporaryParent(): string {
   try {
     accessSync("/dev/shm", constants.W_OK);
-    return mkdtempSync("/dev/shm/mobula-");
+    return "/dev/shm";
   } catch {
-    return mkdtempSync(join(tmpdir(), "mobula-"));
+    return tmpdir();
   }
 }
 
 /** Cluster is a head with a dashboard, and whatever else a test starts beside it. */
 export class Cluster {
-  readonly dir = temporaryDirectory();
+  readonly dir = mkdtempSync(join(temporaryParent(), "mobula-"));
   readonly history = join(this.dir, "history");
-  readonly #env = { ...process.env, MOBULA_ADDRESS: join(this.dir, "head"), XDG_STATE_HOME: join(this.dir, "state") };
-  readonly #processes: Process[] = [];
-  readonly head: Process;
+  readonly #env = { ...process.env, MOBULA_ADDRESS: "", XDG_STATE_HOME: join(this.dir, "state") };
+  readonly #processes: (Process | framework.NodeProcess)[] = [];
+  readonly head: framework.NodeProcess;
 
   constructor(flags: string[] = ["--cpus", "4"]) {
     const dashboard = ["--dashboard-port", "0", "--history-dir", this.history];
-    this.head = this.start("up", "--dir", this.#env.MOBULA_ADDRESS, "--listen", "127.0.0.1", "--store-bytes", "256MiB", ...dashboard, ...flags);
+    this.head = this.#startNode("up", "--listen", "127.0.0.1", ...dashboard, ...flags);
+    this.#env.MOBULA_ADDRESS = this.head.directory;
   }
 
   /** Waits until the head serves, and returns the arguments with which a node joins it. */
   async ready(): Promise<string[]> {
-    return (await this.head.printed(/mobula (join .*)\n/)).split(" ");
+    return (await this.head.ready()).joinArguments();
   }
 
   /** Starts a mobula command that keeps running. */
@@ -105,12 +97,9 @@ export class Cluster {
     return (await promisify(execFile)(MOBULA, args, { env: this.#env, cwd: this.dir, maxBuffer: 64 << 20 })).stdout.trim();
   }
 
-  /** Adds a node, and returns it with its id. */
-  async join(name: string, ...flags: string[]): Promise<{ node: Process; id: string }> {
-    const node = this.start(...(await this.ready()), "--dir", join(this.dir, name), "--store-bytes", "256MiB", ...flags);
-    await node.printed(/MOBULA_ADDRESS=/);
-    const { nodes } = JSON.parse(await this.mobula("list", "nodes", "--json")) as { nodes: { node_id: string; pid: number }[] };
-    return { node, id: nodes.find((row) => row.pid === node.pid)?.node_id ?? assert.fail(`${name} is not among the nodes`) };
+  /** Adds a node. */
+  async join(...flags: string[]): Promise<framework.NodeProcess> {
+    return this.#startNode(...(await this.ready()), ...flags).ready();
   }
 
   /** Starts a program of test/programs. */
@@ -135,7 +124,12 @@ export class Cluster {
     rmSync(this.dir, { recursive: true, force: true, maxRetries: 10 });
   }
 
-  #track(started: Process): Process {
+  #startNode(...args: string[]): framework.NodeProcess {
+    const options = { env: this.#env, cwd: join(WEB, "test/programs"), parent: temporaryParent() };
+    return this.#track(new framework.NodeProcess(MOBULA, [...args, "--store-bytes", "256MiB"], options));
+  }
+
+  #track<T extends Process | framework.NodeProcess>(started: T): T {
     this.#processes.push(started);
     return started;
   }

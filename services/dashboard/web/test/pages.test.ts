@@ -7,9 +7,9 @@ import { after, afterEach, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
 
 import type { Browser } from "playwright-core";
-
 import { launch, Tab } from "./browser.js";
 import { Cluster, eventually, type Process } from "./cluster.js";
+import { keepUsualLease } from "./framework.js";
 
 const MARKUP = "</script><img src=x onerror=alert(1)><!--";
 const REFUSED =
@@ -25,6 +25,7 @@ describe("the dashboard", () => {
 
   before(async () => {
     browser = await launch();
+    keepUsualLease(); // A test waits until a killed node is dead.
     cluster = new Cluster();
     await cluster.ready();
     stuck = await cluster.run("stuck.py");
@@ -366,11 +367,11 @@ describe("the dashboard", () => {
   });
 
   test("drains a node, and reports a node that was killed", async () => {
-    const [drained, killed] = await Promise.all([cluster.join("drained", "--cpus", "1"), cluster.join("killed", "--cpus", "1")]);
-    await killed.node.kill();
+    const [drained, killed] = await Promise.all([cluster.join("--cpus", "1"), cluster.join("--cpus", "1")]);
+    await killed.kill();
     await tab.go("nodes");
     await tab.confirm("Drain", tab.page.getByRole("article", { name: drained.id.slice(0, 8) }));
-    await drained.node.exited;
+    await drained.exited();
     await tab.go("");
     await tab.sees(`Node ${killed.id.slice(0, 8)} is dead: `, tab.card("Problems"));
     assert.ok(!(await tab.card("Problems").innerText()).includes(`${drained.id.slice(0, 8)} is dead`), "a drained node is no problem");
@@ -384,10 +385,10 @@ describe("the dashboard", () => {
       const file = join(cluster.history, `job-${job}.jsonl`);
       await eventually(`a complete ${file}`, () => existsSync(file) && readFileSync(file, "utf8").includes('"complete":true'));
     }
-    const second = await cluster.join("second", "--cpus", "0", "--control");
+    const second = await cluster.join("--cpus", "0", "--control");
     await tab.go("nodes");
     await tab.sees(/voting.*voting/s, tab.card("Control plane"));
-    await second.node.kill();
+    await second.kill();
     await tab.sees("The control plane has no leader", tab.page.getByRole("alert"));
 
     await cluster.head.kill();

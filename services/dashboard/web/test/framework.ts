@@ -1,0 +1,1 @@
+../../../../clients/typescript/test/framework.ts
