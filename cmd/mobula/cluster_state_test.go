@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // taskRow is a row of a list of tasks.
@@ -32,12 +34,12 @@ func two(t *testing.T) (a, b string, end func()) {
 	a, b = newDir(t), newDir(t)
 	member(t, found(t, a, "--cpus", "1"), b)
 	_, end = startDriver(t, a, func() { // or the member's CPU is promised to that task too
-		eventually(t, "a task runs at each node", func() bool {
+		wait.Until(t, "a task runs at each node", func() bool {
 			running := tasksAt(t, a, "--state", "running", "--function", "hold")
 			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" && running[0].Node != running[1].Node
 		})
 	})
-	eventually(t, "all tasks are there", func() bool { return len(tasksAt(t, a, "--function", "after")) == 2 })
+	wait.Until(t, "all tasks are there", func() bool { return len(tasksAt(t, a, "--function", "after")) == 2 })
 	return a, b, end
 }
 
@@ -57,7 +59,7 @@ func TestAnyNodeListsWhatAllHave(t *testing.T) {
 			t.Errorf("%s by the head: %v; by the member: %v; want %d", noun, want, got, count)
 		}
 	}
-	eventually(t, "functions are recorded with their types", func() bool {
+	wait.Until(t, "functions are recorded with their types", func() bool {
 		return regexp.MustCompile(`\(\w+ (int|text)\b`).MatchString(must(t, "list", "functions", "--address", b))
 	})
 	for _, noun := range []string{"tasks", "actors", "objects", "workers", "jobs"} {
@@ -106,7 +108,7 @@ func TestNodeThatDoesNotAnswerIsNamed(t *testing.T) {
 	if want := "the workers of node " + id + " are missing: "; r.code != 0 || !strings.Contains(r.stderr, want) {
 		t.Errorf("exit status %d, %q; want %q", r.code, r.stderr, want)
 	}
-	eventually(t, "it answers again", func() bool { return execute(t, "list", "workers", "--address", a).stderr == "no workers\n" })
+	wait.Until(t, "it answers again", func() bool { return execute(t, "list", "workers", "--address", a).stderr == "no workers\n" })
 }
 
 func TestLogsAndExplanationsAreFoundFromAnyNode(t *testing.T) {
@@ -168,7 +170,7 @@ func TestLogsOfANodeThatHasEndedAreSaidToBeOnItsMachine(t *testing.T) {
 	id := nodesAt(t, a)[pidOf(t, b)].ID
 	must(t, "logs", "node.log", "--node", id, "--address", a)
 	must(t, "down", "--address", b)
-	eventually(t, "the node has ended", func() bool { return strings.Contains(must(t, "list", "nodes", "--address", a), "dead") })
+	wait.Until(t, "the node has ended", func() bool { return strings.Contains(must(t, "list", "nodes", "--address", a), "dead") })
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)

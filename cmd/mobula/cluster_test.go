@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // found starts a head that others can join, and returns the arguments with which they do, as it prints them.
@@ -60,7 +62,7 @@ func TestMachineJoinsAndBothNodesTellOfBoth(t *testing.T) {
 	member(t, join, b, "--resource", "disk=3", "--labels", "zone=b")
 	t.Logf("joined after %v", time.Since(start))
 	for _, dir := range []string{a, b} {
-		eventually(t, "the loads of both are known", func() bool {
+		wait.Until(t, "the loads of both are known", func() bool {
 			rows := nodesAt(t, dir)
 			head, other := rows[pidOf(t, a)], rows[pidOf(t, b)]
 			return len(rows) == 2 && head.State == "alive" && other.State == "alive" && head.Resources["CPU"].Free == 2 && other.Resources["disk"].Free == 3
@@ -231,7 +233,7 @@ func workersAt(t *testing.T, dir string) (pids []int) {
 	}
 	if !workers() {
 		startDriver(t, dir)
-		eventually(t, "the node has workers", workers)
+		wait.Until(t, "the node has workers", workers)
 	}
 	return pids
 }
@@ -256,7 +258,7 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the nodes are lost", func() bool {
+	wait.Until(t, "the nodes are lost", func() bool {
 		rows := nodesAt(t, a)
 		return rows[dead].State == "dead" && rows[frozen].State == "dead"
 	})
@@ -278,7 +280,7 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 	if err := syscall.Kill(frozen, syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node that was declared dead stops", func() bool { return !alive(frozen) })
+	wait.Until(t, "the node that was declared dead stops", func() bool { return !alive(frozen) })
 	if log, err := os.ReadFile(filepath.Join(stopped, "log")); err != nil || !strings.Contains(string(log), "the node has stopped: its process was paused for ") {
 		t.Errorf("its log: %s, %v", log, err)
 	}
@@ -308,10 +310,10 @@ func TestMemberEndsWhenItsHeadIsGoneForALease(t *testing.T) {
 		t.Fatal(err)
 	}
 	found(t, a, "--listen", "127.0.0.1:"+port) // it is back in time
-	eventually(t, "the member is heard again", func() bool { return nodesAt(t, a)[pid].Resources["CPU"].Free == 1 })
+	wait.Until(t, "the member is heard again", func() bool { return nodesAt(t, a)[pid].Resources["CPU"].Free == 1 })
 	must(t, "down", "--address", a)
 	start := time.Now()
-	eventually(t, "the member ends", func() bool { return !alive(pid) })
+	wait.Until(t, "the member ends", func() bool { return !alive(pid) })
 	if took := time.Since(start); took < 4*time.Second || took > 12*time.Second {
 		t.Errorf("it ended after %v", took)
 	}
@@ -402,13 +404,13 @@ func TestAKilledMemberThatRejoinsAtOnceLeavesAnEvent(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the member is gone", func() bool { return !alive(pid) })
+	wait.Until(t, "the member is gone", func() bool { return !alive(pid) })
 	member(t, join, b)
 	type event struct {
 		Kind, Severity string
 		PID            int
 	}
-	eventually(t, "the head lists the restart", func() bool {
+	wait.Until(t, "the head lists the restart", func() bool {
 		return slices.Contains(jsonOf[struct{ Events []event }](t, "list", "events", "--address", a).Events, event{"node_restarted", "error", pid})
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // post sends JSON to a dashboard, and returns the response.
@@ -102,7 +104,7 @@ func TestAJobLeavesARecordThoughItsNodeIsKilled(t *testing.T) {
 	must(t, "report", job[:6], "--address", dir, "-o", live)
 	wantFile(t, live, "no luck")
 
-	eventually(t, "the record has the failure", func() bool {
+	wait.Until(t, "the record has the failure", func() bool {
 		text, _ := os.ReadFile(filepath.Join(history, "job-"+job+".jsonl")) // It may not exist yet.
 		return strings.Contains(string(text), "no luck")
 	})
@@ -110,7 +112,7 @@ func TestAJobLeavesARecordThoughItsNodeIsKilled(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node is gone", func() bool { return !alive(pid) })
+	wait.Until(t, "the node is gone", func() bool { return !alive(pid) })
 	recorded := filepath.Join(reports, "recorded.html")
 	must(t, "report", "--history-dir", history, "-o", recorded)
 	wantFile(t, recorded, "no luck")

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestDrainedNodeLeavesWhenItsWorkHasEnded(t *testing.T) {
@@ -24,7 +26,7 @@ func TestDrainedNodeLeavesWhenItsWorkHasEnded(t *testing.T) {
 	start := time.Now()
 	end()
 	t.Logf("the driver has ended after %v", time.Since(start))
-	eventually(t, "the node leaves", func() bool { return !alive(pid) })
+	wait.Until(t, "the node leaves", func() bool { return !alive(pid) })
 	t.Logf("the node has left after %v", time.Since(start))
 	if out := must(t, "drain", id, "--address", a, "--timeout", "10s"); !strings.Contains(out, "has left the cluster") {
 		t.Errorf("when it has left: %q", out)
@@ -68,8 +70,8 @@ func TestForcedDrainEndsANodeThatIsBusy(t *testing.T) {
 	if out := must(t, "drain", nodesAt(t, a)[pid].ID, "--timeout", "500ms", "--force", "--address", a); !strings.Contains(out, "has left the cluster") {
 		t.Errorf("it says %q", out)
 	}
-	eventually(t, "the node exits", func() bool { return !alive(pid) }) // It leaves the cluster first.
-	eventually(t, "its task runs again elsewhere, or waits for that", func() bool {
+	wait.Until(t, "the node exits", func() bool { return !alive(pid) }) // It leaves the cluster first.
+	wait.Until(t, "its task runs again elsewhere, or waits for that", func() bool {
 		for _, task := range tasksAt(t, a, "--function", "hold") {
 			if task.State != "running" && task.State != "queued" {
 				return false

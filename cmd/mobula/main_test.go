@@ -22,6 +22,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/*.golden")
@@ -147,16 +148,10 @@ func jsonOf[T any](t *testing.T, args ...string) T {
 // newDir returns a directory for a node, with a path that is short enough for sockets; a node that is left in it is ended.
 func newDir(t *testing.T) string {
 	t.Helper()
-	dir, err := fixture.NodeDir()
-	if err != nil {
-		t.Fatal(err)
-	}
+	dir := fixture.Dir(t)
 	t.Cleanup(func() {
 		if r := execute(t, "down", "--address", dir, "--timeout", "30s", "--force"); r.code != 0 {
 			t.Errorf("down at the end: %s", r.stderr)
-		}
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
 		}
 	})
 	return dir
@@ -211,8 +206,8 @@ func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd,
 		})
 	}
 	t.Cleanup(end)
-	for _, wait := range beforeLast {
-		wait()
+	for _, step := range beforeLast {
+		step()
 	}
 	if _, err := io.WriteString(in, "\n"); err != nil {
 		t.Fatalf("driver: %v", err)
@@ -228,7 +223,7 @@ func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd,
 // awaitActor waits until the driver's actor is recorded as alive, and its output is in the log. The driver waits for neither.
 func awaitActor(t *testing.T, dir string) {
 	t.Helper()
-	eventually(t, "the actor is alive, and its output is in the log", func() bool {
+	wait.Until(t, "the actor is alive, and its output is in the log", func() bool {
 		actors := idsOf(t, "actors", dir, "--state", "alive")
 		if len(actors) == 0 {
 			return false
@@ -236,22 +231,6 @@ func awaitActor(t *testing.T, dir string) {
 		log := execute(t, "logs", "--actor", actors[0], "--address", dir).stdout
 		return strings.Contains(log, "a counter is made\n") && strings.Contains(log, "out of luck\n")
 	})
-}
-
-// eventually waits until a condition holds.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(waitLimit)
-	defer deadline.Stop()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("%s: not within %v", what, waitLimit)
-		}
-	}
 }
 
 // alive reports whether a process has a thread that has not exited. The first thread of a killed process may be a zombie while the others
@@ -273,7 +252,7 @@ func wantStopped(t *testing.T, dir string, pid int) {
 	if _, held, err := agent.Holder(dir); held || err != nil {
 		t.Errorf("the node still holds its directory: %v", err)
 	}
-	eventually(t, "the node exits", func() bool { return !alive(pid) })
+	wait.Until(t, "the node exits", func() bool { return !alive(pid) })
 }
 
 // The parts of outputs that differ from run to run, and what stands for them in golden files.

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestHelpTeaches(t *testing.T) {
@@ -257,9 +259,9 @@ func TestNoWorkerOutlivesTheNode(t *testing.T) {
 		if err := syscall.Kill(pid, s); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "node ends", func() bool { return !alive(pid) })
+		wait.Until(t, "node ends", func() bool { return !alive(pid) })
 		for _, w := range workers {
-			eventually(t, "worker ends", func() bool { return w.PID == 0 || !alive(w.PID) })
+			wait.Until(t, "worker ends", func() bool { return w.PID == 0 || !alive(w.PID) })
 		}
 		end()
 	}
@@ -276,7 +278,7 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 			PID          int
 		}
 	}
-	eventually(t, "job is recorded", func() bool { // that is not awaited when a driver connects
+	wait.Until(t, "job is recorded", func() bool { // that is not awaited when a driver connects
 		b := must(t, "list", "jobs", "--address", dir, "--json")
 		return strings.Contains(b, "running")
 	})
@@ -284,7 +286,7 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "node ends", func() bool { return !alive(pid) })
+	wait.Until(t, "node ends", func() bool { return !alive(pid) })
 	end()
 	if r := execute(t, "status", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "no node answers") {
 		t.Errorf("status of the killed node: exit status %d, %q", r.code, r.stderr)
@@ -294,7 +296,7 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	if got := jsonOf[struct{ Epoch int }](t, "status", "--address", dir).Epoch; got != 2 {
 		t.Errorf("epoch %d", got)
 	}
-	eventually(t, "job is known to have failed", func() bool {
+	wait.Until(t, "job is known to have failed", func() bool {
 		list := jsonOf[jobs](t, "list", "jobs", "--address", dir).Jobs
 		return len(list) == 1 && list[0].State == "failed" && list[0].PID == driver.Process.Pid && list[0].Cause != ""
 	})

@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // rayMachine stands for one machine of a user: a home directory, a temporary directory and an environment.
@@ -275,7 +276,7 @@ func TestRayStartFormsAClusterWithTheTokenThatTheHeadCreates(t *testing.T) {
 	other.must(join...)
 	for _, m := range []rayMachine{head, other.with("RAY_ADDRESS=" + address)} {
 		var status string
-		eventually(t, "both nodes have reported their object store", func() bool { // A node that answers late is listed without it.
+		wait.Until(t, "both nodes have reported their object store", func() bool { // A node that answers late is listed without it.
 			status = m.must("status")
 			return strings.Contains(status, " 0B/200.00MiB object_store_memory\n")
 		})
@@ -288,7 +289,7 @@ func TestRayStartFormsAClusterWithTheTokenThatTheHeadCreates(t *testing.T) {
 	if got := other.must("stop"); got != "Stopped 1 node.\n" {
 		t.Errorf("stop: %q", got)
 	}
-	eventually(t, "the member has left", func() bool { return head.countNodes() == 1 })
+	wait.Until(t, "the member has left", func() bool { return head.countNodes() == 1 })
 }
 
 func TestRayStartRefusesBadInput(t *testing.T) {
@@ -400,7 +401,7 @@ func TestRayStopLeavesOtherNodesAlone(t *testing.T) {
 	if got := m.must("stop", "--grace-period=0"); got != "Stopped 1 node.\n" {
 		t.Errorf("stop outside Slurm: %q", got)
 	}
-	eventually(t, "the node that hangs is killed", func() bool { return !alive(hung) })
+	wait.Until(t, "the node that hangs is killed", func() bool { return !alive(hung) })
 	must(t, "status", "--address", dir)
 }
 
@@ -411,7 +412,7 @@ func TestRayMemberWaitsForItsHeadAndRejoinsTheNext(t *testing.T) {
 	head := m.with("SLURM_JOB_ID=head")
 	join := smallRayNode("start", "--address", service.address, "--block")
 	patient := m.spawn(join...)
-	eventually(t, "the member looks for its head", func() bool { return len(service.called) > 0 })
+	wait.Until(t, "the member looks for its head", func() bool { return len(service.called) > 0 })
 	impatient := m.spawn(append(join, "--rejoin-timeout=1ms")...)
 	address, _ := head.startHead()
 	service.set(address)
@@ -423,7 +424,7 @@ func TestRayMemberWaitsForItsHeadAndRejoinsTheNext(t *testing.T) {
 	impatient.exitsWith(exitFailed)
 	address, _ = head.startHead()
 	service.set(address)
-	eventually(t, "the member has joined the new head", func() bool { return head.countNodes() == 2 })
+	wait.Until(t, "the member has joined the new head", func() bool { return head.countNodes() == 2 })
 	m.must("stop")
 	patient.exitsWith(0)
 }
@@ -466,7 +467,7 @@ func TestRaySymmetricRunLeavesNoHeadBehind(t *testing.T) {
 		if err := p.cmd.Process.Signal(signal); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the head has exited", func() bool { return !alive(pid) })
+		wait.Until(t, "the head has exited", func() bool { return !alive(pid) })
 		_ = p.stdin.Close() // That ends a command that has outlived its parent.
 		p.exitsWith(status)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const testSecret, testServerSecret = "member-0123456789abcdefghijkl", "server-0123456789abcdefghijkl"
@@ -65,7 +67,7 @@ func (p *pod) output() string {
 func (p *pod) await(pattern string) string {
 	p.t.Helper()
 	var found []string
-	eventually(p.t, "the node prints "+pattern, func() bool {
+	wait.Until(p.t, "the node prints "+pattern, func() bool {
 		found = regexp.MustCompile(pattern).FindStringSubmatch(p.output())
 		return found != nil
 	})
@@ -80,7 +82,7 @@ func (p *pod) health(route string) int {
 
 func (p *pod) awaitVoting() {
 	p.t.Helper()
-	eventually(p.t, "the server votes", func() bool { return p.health("voter_healthz") == http.StatusOK })
+	wait.Until(p.t, "the server votes", func() bool { return p.health("voter_healthz") == http.StatusOK })
 }
 
 func (p *pod) authority() string {
@@ -137,7 +139,7 @@ func TestInitialServersFormOneClusterEvenIfTheFirstLosesItsDirectory(t *testing.
 	for _, p := range servers {
 		p.awaitVoting()
 	}
-	eventually(t, "the member is healthy", func() bool { return early.health("healthz") == http.StatusOK })
+	wait.Until(t, "the member is healthy", func() bool { return early.health("healthz") == http.StatusOK })
 	if status := early.health("voter_healthz"); status != http.StatusServiceUnavailable {
 		t.Errorf("a member does not vote, but the probe answers %d", status)
 	}
@@ -152,12 +154,12 @@ func TestInitialServersFormOneClusterEvenIfTheFirstLosesItsDirectory(t *testing.
 			t.Errorf("server %d has another cluster", i)
 		}
 		jobs := p.await(`Dashboard: +(\S+)`) + "/api/jobs/"
-		eventually(t, "the secret is a token of the HTTP API", func() bool { return httpStatus(t, jobs, testSecret) == http.StatusOK })
+		wait.Until(t, "the secret is a token of the HTTP API", func() bool { return httpStatus(t, jobs, testSecret) == http.StatusOK })
 		if strings.Contains(p.output(), "--token") {
 			t.Errorf("server %d has printed a join token", i)
 		}
 	}
-	eventually(t, "the new server has replaced the old one", func() bool {
+	wait.Until(t, "the new server has replaced the old one", func() bool {
 		return len(jsonOf[struct{ Servers []struct{} }](t, "controlplane", "servers", "--address", servers[1].dir).Servers) == 3
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // TestAGoProgramIsInspectedAndStopped follows one driver through the commands that look inside its work and stop it.
@@ -22,7 +24,7 @@ func TestAGoProgramIsInspectedAndStopped(t *testing.T) {
 		Workers []struct{ Stacks []stack }
 	}
 	var holding []stack
-	eventually(t, "both calls of hold have a stack", func() bool {
+	wait.Until(t, "both calls of hold have a stack", func() bool {
 		holding = nil
 		for _, w := range jsonOf[sampled](t, at("stack", "--function", "hold")...).Workers {
 			holding = append(holding, w.Stacks...)
@@ -48,7 +50,7 @@ func TestAGoProgramIsInspectedAndStopped(t *testing.T) {
 	if text := must(t, at("cancel", first.Task)...); text != "Cancelled task "+first.Task+" (example.hold).\n" {
 		t.Errorf("cancel prints %q", text)
 	}
-	eventually(t, "the task's error names the command", func() bool {
+	wait.Until(t, "the task's error names the command", func() bool {
 		return strings.Contains(must(t, at("list", "tasks", "--state", "failed", "--json")...), "(mobula cancel)")
 	})
 	type jobs struct {
@@ -57,7 +59,7 @@ func TestAGoProgramIsInspectedAndStopped(t *testing.T) {
 		}
 	}
 	must(t, at("stop", jsonOf[jobs](t, at("list", "jobs")...).Jobs[0].ID[:5])...)
-	eventually(t, "the job is stopped", func() bool { return len(jsonOf[jobs](t, at("list", "jobs", "--state", "stopped")...).Jobs) == 1 })
+	wait.Until(t, "the job is stopped", func() bool { return len(jsonOf[jobs](t, at("list", "jobs", "--state", "stopped")...).Jobs) == 1 })
 }
 
 func TestMistakesInInspectingAreSaid(t *testing.T) {

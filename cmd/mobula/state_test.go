@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // TestWhatANodeDoesIsShown runs the driver of this package, whose work holds both CPUs, and looks at it in every way.
@@ -26,10 +28,10 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 		Total     int
 		Truncated bool
 	}
-	eventually(t, "two tasks run", func() bool {
+	wait.Until(t, "two tasks run", func() bool {
 		return len(jsonOf[tasks](t, "list", "tasks", "--state", "running", "--address", dir).Tasks) == 2
 	})
-	eventually(t, "the last task is queued", func() bool {
+	wait.Until(t, "the last task is queued", func() bool {
 		return len(jsonOf[tasks](t, "list", "tasks", "--state", "queued", "--address", dir).Tasks) == 1
 	})
 	host, err := os.Hostname()
@@ -76,7 +78,7 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 	}
 
 	end()
-	eventually(t, "job ends", func() bool {
+	wait.Until(t, "job ends", func() bool {
 		list := must(t, "list", "jobs", "--address", dir, "--state", "succeeded")
 		return strings.Contains(list, strconv.Itoa(driver.Process.Pid))
 	})

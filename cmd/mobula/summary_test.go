@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/stub"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // manyTasksDriver is the value of envDriver that selects driveManyTasks.
@@ -94,7 +95,7 @@ func TestSummaryShowsProgressFailuresAndWaitingWork(t *testing.T) {
 		Total counts
 	}
 	var got answer
-	eventually(t, "two tasks run and two wait", func() bool {
+	wait.Until(t, "two tasks run and two wait", func() bool {
 		got = jsonOf[answer](t, "summary", "--address", dir)
 		return got.Total == counts{Submitted: 7, Waiting: 1, Queued: 1, Running: 2, Finished: 2, Failed: 1}
 	})
@@ -103,7 +104,7 @@ func TestSummaryShowsProgressFailuresAndWaitingWork(t *testing.T) {
 	golden(t, "summary", regexp.MustCompile(`\b(\d+m)?[\d.]+[nµm]?s\b`).ReplaceAllString(text, "TIME"))
 
 	end()
-	eventually(t, "the counts of the finished job add up", func() bool {
+	wait.Until(t, "the counts of the finished job add up", func() bool {
 		return jsonOf[answer](t, "summary", got.JobID, "--address", dir).Total == counts{Submitted: 7, Finished: 2, Failed: 5}
 	})
 	if r := execute(t, "summary", strings.Repeat("0", 32), "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "no node has the counts") {

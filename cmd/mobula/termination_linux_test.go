@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // container is the binary as process 1 of a new PID namespace. Process 1 also has a child that it did not start, as it does after a
@@ -112,7 +113,7 @@ func TestProcessOneReapsOrphansAndDrainsOnSIGTERM(t *testing.T) {
 	if err := c.orphanInput.Close(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the orphan is reaped", func() bool { return childrenOf(one)[orphan] == "" })
+	wait.Until(t, "the orphan is reaped", func() bool { return childrenOf(one)[orphan] == "" })
 
 	send(t, one, syscall.SIGTERM)
 	awaitDraining(t, head)

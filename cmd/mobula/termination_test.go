@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // busyMember starts a head, and a member that runs a task until end is called. start starts the member in its directory.
@@ -14,7 +16,7 @@ func busyMember(t *testing.T, start func(join []string)) (head string, end func(
 	head = newDir(t)
 	start(found(t, head, "--cpus", "1"))
 	_, end = startDriver(t, head, func() {
-		eventually(t, "a task runs at each node", func() bool {
+		wait.Until(t, "a task runs at each node", func() bool {
 			running := tasksAt(t, head, "--state", "running", "--function", "hold")
 			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" && running[0].Node != running[1].Node
 		})
@@ -25,7 +27,7 @@ func busyMember(t *testing.T, start func(join []string)) (head string, end func(
 // awaitDraining waits until the node in a directory lists a draining node.
 func awaitDraining(t *testing.T, dir string) {
 	t.Helper()
-	eventually(t, "a node is draining", func() bool {
+	wait.Until(t, "a node is draining", func() bool {
 		for _, row := range nodesAt(t, dir) {
 			if row.State == "draining" {
 				return true
@@ -71,7 +73,7 @@ func TestSIGTERMDrainsUntilASecondSignal(t *testing.T) {
 		t.Fatal("the node has not waited for its task")
 	}
 	send(t, pid, syscall.SIGTERM)
-	eventually(t, "the node exits", func() bool { return !alive(pid) })
+	wait.Until(t, "the node exits", func() bool { return !alive(pid) })
 	wantLogged(t, dir, "node is stopping") // It has not exited at once.
 }
 
@@ -81,7 +83,7 @@ func TestDrainOnSIGTERMHasALimit(t *testing.T) {
 	busyMember(t, func(join []string) { member(t, join, dir, "--drain-timeout", "200ms") })
 	pid := pidOf(t, dir)
 	send(t, pid, syscall.SIGTERM)
-	eventually(t, "the node exits", func() bool { return !alive(pid) })
+	wait.Until(t, "the node exits", func() bool { return !alive(pid) })
 	wantLogged(t, dir, "the drain has timed out")
 }
 
@@ -91,7 +93,7 @@ func TestOnlyServerStopsOnSIGTERMWithoutADrain(t *testing.T) {
 	found(t, dir, "--drain-timeout", "1h")
 	pid := pidOf(t, dir)
 	send(t, pid, syscall.SIGTERM)
-	eventually(t, "the node exits", func() bool { return !alive(pid) })
+	wait.Until(t, "the node exits", func() bool { return !alive(pid) })
 	wantLogged(t, dir, "the only server of its cluster")
 }
 
@@ -103,7 +105,7 @@ func TestRayStopDoesNotDrain(t *testing.T) {
 	drained := submatch(t, dirInBanner, m.must(smallRayNode("start", "--address", address)...))
 	pid := pidOf(t, drained)
 	send(t, pid, syscall.SIGTERM)
-	eventually(t, "the idle member exits", func() bool { return !alive(pid) })
+	wait.Until(t, "the idle member exits", func() bool { return !alive(pid) })
 	wantLogged(t, drained, "the drain is complete")
 	m.must("stop", "--grace-period", "60")
 	if log := logOf(t, stopped); strings.Contains(log, "draining") {

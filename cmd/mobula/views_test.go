@@ -12,6 +12,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // TestEveryViewOfTheDashboardHasACommand looks at the driver of this package through the commands that print the views of a job's pages.
@@ -39,7 +40,7 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 		return jsonOf[struct{ Tasks []task }](t, at(append([]string{"list", "tasks"}, flags...)...)...).Tasks
 	}
 	var all []task
-	eventually(t, "all tasks are listed", func() bool { all = list(); return len(all) == 7 })
+	wait.Until(t, "all tasks are listed", func() bool { all = list(); return len(all) == 7 })
 	failed, constructor, waiting, job := all[1], all[2], all[5], all[0].Job
 
 	for want, flags := range map[string][]string{
@@ -84,7 +85,7 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 	if got := jsonOf[struct{ Steps []step }](t, at("explain", waiting.ID)...).Steps; len(got) < 2 || got[0] != (step{0, "example.after", "arguments"}) || got[1].Depth != 1 {
 		t.Errorf("the explanation is %+v", got)
 	}
-	eventually(t, "the task stream has three returned attempts and two running ones", func() bool {
+	wait.Until(t, "the task stream has three returned attempts and two running ones", func() bool {
 		var attempts, failures int
 		for _, l := range jsonOf[struct {
 			Lanes []struct{ Spans []struct{ Count, Failed int } }
@@ -95,7 +96,7 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 		}
 		return attempts == 5 && failures == 1
 	})
-	eventually(t, "a sample has both CPUs reserved", func() bool {
+	wait.Until(t, "a sample has both CPUs reserved", func() bool {
 		type sample struct {
 			Reserved float64 `json:"cpus_reserved"`
 		}
@@ -106,7 +107,7 @@ func TestEveryViewOfTheDashboardHasACommand(t *testing.T) {
 			t.Errorf("%v prints\n%s", command[:2], text)
 		}
 	}
-	eventually(t, "the actor's line is found", func() bool {
+	wait.Until(t, "the actor's line is found", func() bool {
 		return strings.Contains(must(t, at("logs", "--actor", constructor.Actor, "--json")...), `"text":"a counter is made"`) &&
 			strings.Contains(must(t, at("logs", "--job", job[:4])...), "a counter is made")
 	})
@@ -159,7 +160,7 @@ func TestTheLoadOfGPUsIsReadFromNvidiaSMI(t *testing.T) {
 		Busy   float64 `json:"gpus_used"`
 		Memory float64 `json:"gpu_memory_bytes"`
 	}
-	eventually(t, "a sample has the load of the visible GPU", func() bool {
+	wait.Until(t, "a sample has the load of the visible GPU", func() bool {
 		nodes := jsonOf[struct{ Nodes []struct{ Samples []sample } }](t, "usage", "--address", dir).Nodes
 		return slices.Contains(nodes[0].Samples, sample{0.75, 1 << 30})
 	})
@@ -187,7 +188,7 @@ func TestAGoDriverThatPanicsIsListedAsFailed(t *testing.T) {
 		t.Fatalf("the driver printed %s", out)
 	}
 	var jobs []struct{ State, Cause string }
-	eventually(t, "the job has finished", func() bool {
+	wait.Until(t, "the job has finished", func() bool {
 		jobs = jsonOf[struct {
 			Jobs []struct{ State, Cause string }
 		}](t, "list", "jobs", "--address", dir).Jobs

@@ -17,6 +17,7 @@ import (
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 var verbose = flag.Bool("logs", false, "print what the servers log")
@@ -181,11 +182,7 @@ func (r *rig) sever(m *machine, in, out bool) {
 // eventually waits, in virtual time.
 func (r *rig) eventually(what string, holds func() bool) {
 	r.t.Helper()
-	for began := time.Now(); !holds(); time.Sleep(50 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			r.t.Fatalf("not within a minute: %s", what)
-		}
-	}
+	wait.Every(50*time.Millisecond).Until(r.t, what, holds)
 }
 
 func (r *rig) running() []*machine {

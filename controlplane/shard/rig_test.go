@@ -80,19 +80,3 @@ func (s *stall) fault(op string) error {
 	}
 	return nil
 }
-
-// waitFor polls, because what it waits for has no event.
-func waitFor(tb testing.TB, ok func() bool) {
-	tb.Helper()
-	ticker := time.NewTicker(time.Millisecond)
-	defer ticker.Stop()
-	deadline := time.NewTimer(time.Minute)
-	defer deadline.Stop()
-	for !ok() {
-		select {
-		case <-ticker.C:
-		case <-deadline.C:
-			tb.Fatal("waited a minute in vain")
-		}
-	}
-}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/controlplane/shardcore"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // TestFullDiskRefusesWritesAndServesReads fails the log as a full disk does, through the library's own step-down, and lets the
@@ -26,7 +27,7 @@ func TestFullDiskRefusesWritesAndServesReads(t *testing.T) {
 	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, shardcore.ErrDiskFull) {
 		t.Errorf("write that meets the full disk: %v", err)
 	}
-	waitFor(t, func() bool {
+	wait.Until(t, "writes are refused", func() bool {
 		_, err := s.Apply(t.Context(), putBatch(1, 3, "during", "v"))
 		var unknown *shardcore.UnknownError
 		return errors.Is(err, shardcore.ErrDiskFull) && !errors.As(err, &unknown)
@@ -36,7 +37,7 @@ func TestFullDiskRefusesWritesAndServesReads(t *testing.T) {
 		t.Errorf("read on a full disk: %v", err)
 	}
 	full.Store(false)
-	waitFor(t, func() bool {
+	wait.Until(t, "a write succeeds", func() bool {
 		_, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v"))
 		return err == nil
 	})
@@ -60,7 +61,7 @@ func TestCloseWhileTheDiskIsFull(t *testing.T) {
 	if _, err := s.Apply(t.Context(), putBatch(1, 2, "k", "w")); err == nil {
 		t.Fatal("written to a full disk")
 	}
-	waitFor(t, func() bool { return s.raft.State().String() == "Candidate" })
+	wait.Until(t, "the server is a candidate", func() bool { return s.raft.State().String() == "Candidate" })
 	closeShard(t, s)
 	s = open(t, Config{Disk: disk, Dir: dir})
 	if got := get(t, s.Stale(), "k"); got != "v" {

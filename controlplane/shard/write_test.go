@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/controlplane/shardcore"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestManyCallersShareEntries(t *testing.T) {
@@ -29,7 +30,7 @@ func TestManyCallersShareEntries(t *testing.T) {
 	for c := 1; c < callers; c++ {
 		wg.Go(func() { write(c) })
 	}
-	waitFor(t, func() bool { return s.queue.len() == callers-1 })
+	wait.Until(t, "the callers are queued", func() bool { return s.queue.len() == callers-1 })
 	close(stall.release)
 	wg.Wait()
 	if entries := s.raft.LastIndex() - before; entries != 2 {
@@ -57,7 +58,7 @@ func TestOutcomeOfAnAbandonedWriteIsExact(t *testing.T) {
 			<-stall.entered // The first is on its way to the disk, the others wait.
 		}
 	}
-	waitFor(t, func() bool { return s.queue.len() == 2 })
+	wait.Until(t, "the callers are queued", func() bool { return s.queue.len() == 2 })
 	if _, err := s.Apply(t.Context(), putBatch(2, 1, "k", "v")); !errors.Is(err, shardcore.ErrBusy) {
 		t.Errorf("full queue: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const wholeCluster = mobulav1.Scope_SCOPE_CLUSTER
@@ -38,7 +39,7 @@ func (w *world) progress(d *peer) *mobulav1.JobProgress {
 // awaitCounts waits until the functions of a job have these counts. Counts of zero are left out.
 func (w *world) awaitCounts(d *peer, want string) {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		var rows []string
 		for _, f := range w.progress(d).GetFunctions() {
 			row := f.GetFunction() + ":"
@@ -59,7 +60,7 @@ func (w *world) awaitCounts(d *peer, want string) {
 // awaitWaiting waits until these groups of tasks wait, and returns the answer.
 func (w *world) awaitWaiting(want ...string) (r *mobulav1.GetWaitingResponse) {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		var err error
 		if r, err = w.state().Activity().GetWaiting(w.t.Context(), &mobulav1.GetWaitingRequest{Scope: wholeCluster}); err != nil {
 			return err.Error()
@@ -288,7 +289,7 @@ func TestUsageIsSampled(t *testing.T) {
 	d := w.driver()
 	c := d.submit(d.template(aFunction))
 	w.worker().executes(c)
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		r, err := w.state().Activity().GetUsage(t.Context(), &mobulav1.GetUsageRequest{Workers: true})
 		if err != nil {
 			return err.Error()

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // saves makes a worker save a checkpoint of an actor.
@@ -44,7 +45,7 @@ func TestAnActorResumesFromItsLastCheckpoint(t *testing.T) {
 		t.Errorf("after a crash it gets %q", got)
 	}
 	far.saves(actor, "three")
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		here.n.loop.mu.Lock()
 		defer here.n.loop.mu.Unlock()
 		if o := here.n.actors.byID[actor.id].checkpoint.saved; o == nil || text(o.Value().Encoded) != "three" {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // These tests cover actors: the order of their calls, their restarts and their deaths.
@@ -379,7 +380,7 @@ func TestNamesAreUnique(t *testing.T) {
 	}
 	d.send(&mobulav1.KillActor{ActorId: made.TaskId, NoRestart: true})
 	d.silence()
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		w.control.mu.Lock()
 		defer w.control.mu.Unlock()
 		if w.control.names["tests\x00n"].GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {

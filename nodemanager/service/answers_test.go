@@ -8,6 +8,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // The values of these tests are together several times as large as the backlog and a socket's buffer.
@@ -47,7 +48,7 @@ func (p *peer) answers(objects []id.Object) {
 // awaitPostponed waits until the node has postponed answers, and checks that no session has much more than the backlog waiting.
 func (w *world) awaitPostponed() {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		unmet := "no answer is postponed"
 		w.locked(func(n *Node) {
 			for _, s := range n.loop.allSessions() {

@@ -5,6 +5,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // doneStored finishes a task with a result in the object store.
@@ -14,7 +15,7 @@ func (p *peer) doneStored(e *mobulav1.Execute) {
 
 // awaitPending waits until an object is pending on a node.
 func (w *world) awaitPending(oid id.Object) {
-	await(w.t, func() (why string) {
+	wait.UntilMet(w.t, func() (why string) {
 		w.locked(func(n *Node) {
 			if n.dir.Lookup(oid).Value() != nil {
 				why = "the object is not lost"

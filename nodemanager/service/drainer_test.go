@@ -2,6 +2,8 @@ package service
 
 import (
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestADrainSucceedsIfTheNodeClosesBeforeTheControlPlaneAnswers(t *testing.T) {
@@ -16,7 +18,7 @@ func TestADrainSucceedsIfTheNodeClosesBeforeTheControlPlaneAnswers(t *testing.T)
 		_, err := w.n.drainer.drain(t.Context(), "a test")
 		outcome <- err
 	}()
-	await(t, func() (why string) {
+	wait.UntilMet(t, func() (why string) {
 		w.locked(func(n *Node) {
 			if r := n.recorder; r.Committed() == r.Queued() || r.Last() != nil {
 				why = "it has not asked the control plane"

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestKillsSpillingAndDrainsAreEvents(t *testing.T) {
@@ -21,7 +22,7 @@ func TestKillsSpillingAndDrainsAreEvents(t *testing.T) {
 		n.usage.reportSpilling(2 << 20) // It is too soon for another event.
 		n.drainer.begin("a test")
 	})
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		r, err := w.state().ListEvents(t.Context(), &mobulav1.ListEventsRequest{ProblemsOnly: true})
 		var kinds []mobulav1.EventKind
 		for _, e := range r.GetEvents() {

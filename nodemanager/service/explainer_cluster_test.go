@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // awaitDeadlocks makes the nodes check their long waits until the cluster has that many deadlocks, and returns them.
 func awaitDeadlocks(count int, nodes ...*world) (found []*mobulav1.Deadlock) {
 	t := nodes[0].t
 	t.Helper()
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		for _, w := range nodes {
 			w.locked(func(n *Node) {
 				for _, t := range n.reporter.blockedTasks() {
@@ -54,7 +55,7 @@ func TestADeadlockThroughTwoNodesIsReportedWhileItLasts(t *testing.T) {
 		t.Errorf("the warning is %q", text)
 	}
 	for _, w := range []*world{here, there} {
-		await(t, func() string {
+		wait.UntilMet(t, func() string {
 			awaitDeadlocks(1, here, there) // This makes the waits long on both nodes.
 			r, err := w.state().Explain(t.Context(), &mobulav1.ExplainRequest{Id: second.TaskId, Scope: wholeCluster})
 			if text := r.GetText(); !strings.HasPrefix(text, fmt.Sprintf("task %x: ", second.TaskId)) || strings.Count(text, "deadlock: 2 calls wait for each other") != 1 {
@@ -82,7 +83,7 @@ func TestATaskIsInfeasibleInEveryViewOnlyIfNoNodeCanRunIt(t *testing.T) {
 		t.Errorf("the explanation is %v, %v", explained, err)
 	}
 	d.submit(d.template(aFunction, only("far")))
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		r, err := here.state().ListTasks(t.Context(), &mobulav1.ListTasksRequest{Scope: wholeCluster})
 		if tasks := r.GetTasks(); len(tasks) != 2 || !tasks[0].GetInfeasible() || tasks[1].GetInfeasible() {
 			return fmt.Sprintf("the tasks are %v, %v", tasks, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 var onFarNode = options(func(o *mobulav1.Options) { o.NumCpus, o.Resources = new(int64), map[string]int64{"far": unit} })
@@ -39,7 +40,7 @@ func TestAnActorRestartsOnlyAfterTheNodeThatWasCutOffHasStoppedIt(t *testing.T) 
 
 	here.cut()
 	var request *mobulav1.PutKey
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		for _, c := range here.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey().GetNamespace() == keyspace.Fences }) {
 			request = c.GetPutKey()
 			return ""
@@ -61,7 +62,7 @@ func TestAnActorRestartsOnlyAfterTheNodeThatWasCutOffHasStoppedIt(t *testing.T) 
 	delete(here.control.keys, keyspace.Fences+"\x00"+request.GetKey())
 	here.control.mu.Unlock()
 
-	await(t, func() (unmet string) { // The job uses the same node again.
+	wait.UntilMet(t, func() (unmet string) { // The job uses the same node again.
 		there.locked(func(n *Node) {
 			if a := n.actors.get(actor.id); a == nil || a.State() != lifecycle.Creating || a.Incarnation() != 2 {
 				unmet = "the second incarnation has not reached the node"
@@ -92,7 +93,7 @@ func cutWithFullKeys(t *testing.T, build func(own string) string) (here *world, 
 // awaitFence waits until the control plane has the key of a fence.
 func (w *world) awaitFence() {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		if keys, err := keysOf(w.t.Context(), w.n.shared, keyspace.Fences, false); len(keys) == 0 {
 			return fmt.Sprintf("there is no fence (error: %v)", err)
 		}
@@ -164,7 +165,7 @@ func TestAClosingNodeLeavesTheRestartOfAnActorToItsOwner(t *testing.T) {
 	there.locked(func(n *Node) { a, n.loop.closed = n.actors.byID[created.id], true }) // Close would stop the recorder before it has sent much.
 	defer there.locked(func(n *Node) { n.loop.closed = false })
 	there.cut()
-	await(t, func() (why string) {
+	wait.UntilMet(t, func() (why string) {
 		there.locked(func(*Node) {
 			if a.State() != lifecycle.Dead {
 				why = "the actor has not stopped"

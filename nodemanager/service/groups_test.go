@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // group creates a placement group with one bundle for each number of CPUs. It returns the id and the error.
@@ -188,7 +189,7 @@ func TestGroupsEndWithTheirJobUnlessTheyAreDetached(t *testing.T) {
 		t.Fatal(e)
 	}
 	d.goodbye()
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		if other.freeCPUs() != free-unit {
 			return "the group of the ended job still has its resources"
 		}

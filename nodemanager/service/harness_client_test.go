@@ -14,6 +14,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // message is what frames carry.
@@ -145,7 +146,7 @@ func (p *peer) hungUp() {
 		p.wait(p.served, "the node does not notice the end of the session")
 		return
 	}
-	await(p.t, func() string {
+	wait.UntilMet(p.t, func() string {
 		p.w.n.loop.mu.Lock()
 		defer p.w.n.loop.mu.Unlock()
 		if x := p.w.n.workers.byID[p.process.spec.Worker]; x != nil && x.session != nil {

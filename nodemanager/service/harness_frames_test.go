@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // This file has short helpers for the frames that drivers and workers send.
@@ -251,7 +252,7 @@ func (p *peer) failed(e *mobulav1.Execute, names ...string) {
 func (p *peer) crash() {
 	p.hangUp()
 	p.process.exit(workerpool.ExitReason{Kind: workerpool.Signaled, Signal: syscall.SIGSEGV, Code: -1, LastLines: []string{"its last line"}})
-	await(p.t, func() string { // what the test sends next must not come before
+	wait.UntilMet(p.t, func() string { // what the test sends next must not come before
 		p.w.n.loop.mu.Lock()
 		defer p.w.n.loop.mu.Unlock()
 		if p.w.n.workers.byID[p.process.spec.Worker] != nil {

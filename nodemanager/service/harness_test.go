@@ -22,6 +22,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }
@@ -100,25 +101,6 @@ func (w *world) close() {
 // locked calls f under the node's lock, as an event.
 func (w *world) locked(f func(n *Node)) { w.n.loop.locked(func() { f(w.n) }) }
 
-// await polls until unmet returns nothing, and fails with what it returned last.
-func await(t testing.TB, unmet func() string) {
-	t.Helper()
-	deadline := time.After(waitTimeout)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
-		why := unmet()
-		if why == "" {
-			return
-		}
-		select {
-		case <-deadline:
-			t.Fatalf("waited %v: %s", waitTimeout, why)
-		case <-tick.C:
-		}
-	}
-}
-
 // leftovers describes the state that a node still keeps. It is empty if the node is in its initial state.
 func leftovers(n *Node) string {
 	n.loop.mu.Lock()
@@ -178,7 +160,7 @@ func unsettledCounts(n *Node) string {
 // quiescent waits until nothing is left in the node.
 func (w *world) quiescent() {
 	w.t.Helper()
-	await(w.t, func() string { return leftovers(w.n) })
+	wait.UntilMet(w.t, func() string { return leftovers(w.n) })
 }
 
 // objects returns how many objects the node has.

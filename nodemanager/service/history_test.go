@@ -7,6 +7,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestAFinishedSupervisorLeavesNoHistory(t *testing.T) {
@@ -25,7 +26,7 @@ func TestAFinishedSupervisorLeavesNoHistory(t *testing.T) {
 		wk.done(wk.executes(call), "done")
 		d.result(call, 0)
 		d.goodbye()
-		await(t, func() string {
+		wait.UntilMet(t, func() string {
 			var running int
 			var finished, recorded bool
 			var got string

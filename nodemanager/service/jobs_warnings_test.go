@@ -10,6 +10,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // warning reads a warning for the person at the driver, which must come next.
@@ -97,7 +98,7 @@ func TestTheDriverIsToldWhenTheLastNodeIsGoneThatCouldRunItsWork(t *testing.T) {
 	d := w.driver()
 	c := d.submit(d.template(aFunction, only("far")))
 	var tmpl *template
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
 		if o := w.n.dir.Lookup(c.object(0)); o != nil && o.Producer.(*task).tmpl.routing.selection.misses > 0 { //nolint:errcheck,forcetypeassert // it is a test

@@ -7,6 +7,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // spendCredit sends puts until the first credit is nearly used up.
@@ -66,7 +67,7 @@ func TestAWaitForALimitIsReportedOnceWithItsFlag(t *testing.T) {
 			w := open(t, fourCPUs, c.config)
 			d := c.wait(w)
 			d.silence()
-			await(t, func() string {
+			wait.UntilMet(t, func() string {
 				unmet := "nothing waits"
 				w.locked(func(n *Node) {
 					if len(n.limitWarner.find()) > 0 && !n.overflow.moving {

@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestALogIsFoundByWorkerPidOrActor(t *testing.T) {
@@ -63,7 +64,7 @@ func TestALogIsFoundByWorkerPidOrActor(t *testing.T) {
 	}
 	check("while the worker is alive")
 	k.crash()
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		r, err := state.ListWorkers(t.Context(), &mobulav1.ListWorkersRequest{WorkerId: wid[:], State: mobulav1.WorkerState_WORKER_STATE_ENDED})
 		if err != nil || len(r.GetWorkers()) != 1 {
 			return "the worker has not exited"
@@ -139,7 +140,7 @@ func TestEventsAreListedNewestFirst(t *testing.T) {
 	k.done(k.executes(made), "made")
 	d.result(made, 0)
 	k.crash()
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		r, err := state.ListEvents(t.Context(), &mobulav1.ListEventsRequest{})
 		if err != nil {
 			return err.Error()

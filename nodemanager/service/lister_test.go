@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // The scan finishes only after another goroutine has taken the lock, so the test hangs if the scan never releases it.
@@ -24,7 +25,7 @@ func TestALiveActorIsListedAsDetachedIfItIs(t *testing.T) {
 	w := open(t)
 	d := w.driver()
 	d.submit(d.template(anActor, func(m *mobulav1.Template) { m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		r, err := w.state().ListActors(t.Context(), &mobulav1.ListActorsRequest{})
 		if len(r.GetActors()) != 1 || !r.GetActors()[0].GetRecord().GetDetached() {
 			return fmt.Sprintf("the actors are %v, %v", r, err)

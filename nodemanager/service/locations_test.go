@@ -21,6 +21,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/location"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // checkLocations compares the tracked values with the directory and with the remote objects.
@@ -237,7 +238,7 @@ func (c *valueCluster) end() {
 	c.t.Helper()
 	c.d.goodbye()
 	for _, w := range append(c.members, c.head) {
-		await(c.t, func() string {
+		wait.UntilMet(c.t, func() string {
 			w.locked(func(n *Node) { n.remote.evictCache() })
 			w.n.locations.puller.free(nil, true)
 			return leftovers(w.n)
@@ -250,7 +251,7 @@ func (w *world) received() uint64 { return w.n.lister.NodeInfo().GetStore().GetR
 
 func (w *world) awaitReceived(size uint64) {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		if got := w.received(); got != size {
 			return fmt.Sprintf("the node has received %d bytes, not %d", got, size)
 		}
@@ -262,7 +263,7 @@ func (w *world) awaitReceived(size uint64) {
 func (c *valueCluster) awaitCopy(r *reading) {
 	c.t.Helper()
 	oid := id.Object(r.GetRefArgs()[0].GetObjectId())
-	await(c.t, func() (unmet string) {
+	wait.UntilMet(c.t, func() (unmet string) {
 		c.head.locked(func(n *Node) {
 			if holders, _ := n.dir.Lookup(oid).Holders(); len(holders) > 1 { // The member releases its hold after the report.
 				unmet = "the member still holds the object"
@@ -346,7 +347,7 @@ func TestACopyReplacesALostPrimaryCopy(t *testing.T) {
 
 func (w *world) awaitObjects(count int) {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		if got := w.objects(); got != count {
 			return fmt.Sprintf("the node has %d objects, not %d", got, count)
 		}
@@ -360,7 +361,7 @@ func TestAValueIsReconstructedIfItsCopyWasFreed(t *testing.T) {
 	made := c.produce()
 	c.read(1, made).started().finish()
 	c.members[1].awaitObjects(0)
-	await(t, func() (unmet string) {
+	wait.UntilMet(t, func() (unmet string) {
 		c.members[1].locked(func(n *Node) {
 			n.remote.evictCache()
 			if _, ok := n.store.Lookup(made.object(0)); ok {
@@ -389,7 +390,7 @@ func (r *reading) awaitBytes() {
 	oid := id.Object(r.GetRefArgs()[0].GetObjectId())
 	r.worker.get(oid)
 	n := r.worker.w.n
-	await(t, func() (unmet string) {
+	wait.UntilMet(t, func() (unmet string) {
 		n.loop.locked(func() {
 			p, err := n.store.Pin(n.locations.puller.session, oid)
 			if err != nil {

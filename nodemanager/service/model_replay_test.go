@@ -14,6 +14,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // Two real nodes replay the events of the model and must match its state after each step. Gates between them pass frames only when the model's nodes
@@ -216,7 +217,7 @@ func (p *stage) execute(w *peer, c call) *mobulav1.Execute {
 // agrees waits until the state of the nodes matches the model.
 func (p *stage) agrees() {
 	p.t.Helper()
-	await(p.t, func() string {
+	wait.UntilMet(p.t, func() string {
 		for i, w := range p.nodes {
 			if want, got := p.model.seen(uint8(i)), p.seen(w); want != got {
 				return fmt.Sprintf("node %d has\n%sand not\n%safter\n  %s", i, got, want, strings.Join(p.story, "\n  "))

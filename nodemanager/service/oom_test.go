@@ -10,6 +10,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // fakeMemory is an oom.Source whose figures the test sets.
@@ -167,7 +168,7 @@ func TestATaskInOOMBackoffCanBeCancelledAndStopsWithItsJob(t *testing.T) {
 		m.set(96 << 30)
 		wk.order()
 		m.set(0)
-		await(t, func() string {
+		wait.UntilMet(t, func() string {
 			w.n.loop.mu.Lock()
 			defer w.n.loop.mu.Unlock()
 			if len(w.n.tasks.paused) == 0 {
@@ -200,7 +201,7 @@ func TestAnIdleNodeDoesNotCheckItsMemory(t *testing.T) {
 	<-m.checks
 	wk.done(e, "done")
 	d.result(c, 0)
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
 		if w.n.oom.Watching() {

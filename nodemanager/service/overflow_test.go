@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // openOverflowing starts a node whose jobs have a budget of 64 KiB, and whose store of 512 KiB spills.
@@ -24,7 +25,7 @@ func openOverflowing(t *testing.T) *world {
 // settled waits until no value is being moved, and compares the accounts of the jobs with the directory.
 func (w *world) settled() {
 	w.t.Helper()
-	await(w.t, func() (unmet string) {
+	wait.UntilMet(w.t, func() (unmet string) {
 		w.locked(func(n *Node) {
 			want, moved := make(map[*job][2]int), 0
 			for o := range n.dir.All() {
@@ -54,7 +55,7 @@ func (w *world) spilledPut(d *peer) id.Object {
 	}
 	d.silence()
 	w.settled()
-	await(w.t, func() (unmet string) {
+	wait.UntilMet(w.t, func() (unmet string) {
 		w.locked(func(n *Node) {
 			if !n.overflow.onDisk(n.dir.Lookup(first).Value()) {
 				unmet = "the first value is not on disk"

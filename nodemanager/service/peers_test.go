@@ -10,6 +10,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // dialedBy opens a link as the driver's node of a job would. number stands for the link's id, and closed for the links that the Hello names.
@@ -93,7 +94,7 @@ func TestAHelloNamesTheLinksThatThePeerMayStillRegardAsOpen(t *testing.T) {
 			p.send(answer)
 		}
 		p.hangUp()
-		await(t, func() (why string) {
+		wait.UntilMet(t, func() (why string) {
 			w.locked(func(n *Node) {
 				if len(n.jobs.get(jid).links) > 0 {
 					why = "the link is open"

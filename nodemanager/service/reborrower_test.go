@@ -7,6 +7,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const objectLost = "ERROR_KIND_OBJECT_LOST"
@@ -37,7 +38,7 @@ func (c *threeNodes) returnRef(node string, task call, e *mobulav1.Execute, oid 
 // partition closes the links between two nodes, and waits until the first has handled that.
 func (c *threeNodes) partition(one, other string) {
 	w := c.nodes[one]
-	await(w.t, func() (why string) {
+	wait.UntilMet(w.t, func() (why string) {
 		w.locked(func(n *Node) {
 			for _, s := range n.loop.sessions {
 				if s.link != nil && s.link.node == relayNodes[other] {

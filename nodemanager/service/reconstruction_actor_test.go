@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // keeping runs two calls of an actor on the second node, which stores their results, and returns the calls. The second call takes the first result as its argument.
@@ -55,7 +56,7 @@ func TestLostResultsOfCallsAreReconstructedByTheNextIncarnation(t *testing.T) {
 				t.Errorf("the driver has %q", got)
 			}
 			d.release(actor.object(0), calls[0].object(0), calls[1].object(0))
-			await(t, func() string {
+			wait.UntilMet(t, func() string {
 				if here.objects() != 0 {
 					return "objects are left"
 				}

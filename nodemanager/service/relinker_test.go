@@ -7,6 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // relay is a job that has reached a third node through a task on an intermediate node.
@@ -57,7 +58,7 @@ var noRetries = options(func(o *mobulav1.Options) { o.MaxRetries = new(int32) })
 func (r *relay) loseMiddle(lose func(*world)) {
 	r.third.t.Helper()
 	lose(r.middle)
-	await(r.third.t, func() (why string) {
+	wait.UntilMet(r.third.t, func() (why string) {
 		r.third.locked(func(n *Node) {
 			if len(n.jobs.byID) == 0 {
 				why = "the job has ended on the third node"
@@ -205,7 +206,7 @@ func TestJobEndsThoughItCameBackToTheNodeOfItsDriver(t *testing.T) {
 					j.driverLink.session.conn.Fail(errors.New("the driver link breaks"))
 				}
 			})
-			await(t, func() (why string) {
+			wait.UntilMet(t, func() (why string) {
 				w.locked(func(n *Node) {
 					if len(n.jobs.byID) > 0 {
 						why = "the job has a driver link that does not lead to a driver"
@@ -243,7 +244,7 @@ func TestNodeOfTheDriverTakesOverFromTheThirdNodeAfterTheRelink(t *testing.T) {
 	worker := r.inner
 	running := worker.executes(task)
 	put := worker.put(value("kept"))
-	await(t, func() (why string) { // The lineage record is first written for the intermediate node.
+	wait.UntilMet(t, func() (why string) { // The lineage record is first written for the intermediate node.
 		r.third.locked(func(n *Node) {
 			if o := n.dir.Lookup(put); o == nil {
 				why = "the value has not arrived"

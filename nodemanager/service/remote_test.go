@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // only makes a function require a resource that only one of the nodes has.
@@ -79,7 +80,7 @@ func TestAWaiterOnANodeThatCannotRunTheTaskGetsItsResult(t *testing.T) {
 	there.procs.mu.Unlock()
 	host.done(run, "first")
 	d.result(first, 0)
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		here.n.loop.mu.Lock()
 		defer here.n.loop.mu.Unlock()
 		for _, j := range here.n.jobs.byID {
@@ -349,7 +350,7 @@ func TestAnActorThatIsDeadAtAnotherNodeIsDeadForItsOwner(t *testing.T) {
 	there.locked(func(n *Node) {
 		n.actors.end(n.actors.byID[id.Actor(actor.TaskId)], &mobulav1.ErrorValue{Message: "killed"}, false)
 	})
-	await(t, func() (unmet string) {
+	wait.UntilMet(t, func() (unmet string) {
 		here.locked(func(n *Node) {
 			if a := n.actors.byID[id.Actor(actor.TaskId)]; a.State() != lifecycle.Dead || a.Death().GetMessage() != "killed" {
 				unmet = fmt.Sprintf("the actor is %v there, because of %v", a.State(), a.Death())

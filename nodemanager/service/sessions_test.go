@@ -10,6 +10,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // These tests cover who may open a session, and what closes it.
@@ -152,7 +153,7 @@ func TestANodeThatDrainsTakesNoNewDrivers(t *testing.T) {
 	w := open(t)
 	d := w.driver()
 	w.control.effects <- &mobulav1.Effect{Id: 1, Kind: &mobulav1.Effect_Drain{Drain: &mobulav1.DrainEffect{Reason: "maintenance"}}}
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
 		if w.n.drainer.reason == "" {

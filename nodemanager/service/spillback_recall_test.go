@@ -5,6 +5,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // overloaded is a pair whose second node expects short tasks. It has accepted two: one runs, and the other is queued.
@@ -38,7 +39,7 @@ func openOverloaded(t *testing.T, timer bool, change ...func(*mobulav1.Template)
 	p.long, p.queued = p.d.submission(p.function), p.d.submission(p.function)
 	p.d.send(p.long.Submit, p.queued.Submit)
 	p.runningThere = p.far.executes(p.long)
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		if !p.isThere(p.queued) {
 			return "the second task is not forwarded"
 		}

@@ -12,6 +12,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // failStarts makes every start of a worker fail with err. If err is nil, workers start again.
@@ -83,7 +84,7 @@ func TestANodeIsTriedAgainAfterItCouldNotStartAWorker(t *testing.T) {
 			c.nodes[failing].failStarts(errors.New("too many open files"))
 			resource := map[string]string{"origin": "pump", "middle": "member"}[failing]
 			task := c.d.submit(c.d.template(aFunction, only(resource), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })))
-			await(t, func() (why string) {
+			wait.UntilMet(t, func() (why string) {
 				why = "no refusal has expired"
 				origin.locked(func(n *Node) {
 					if o := n.dir.Lookup(task.object(0)); o != nil && taskOfObject(o).tmpl.routing.refusals.expired > 0 {

@@ -8,6 +8,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // at gives a template an affinity to a node.
@@ -165,7 +166,7 @@ func TestAMultiNodeGroupRunsTasksOnEachNode(t *testing.T) {
 		t.Errorf("%v", info)
 	}
 	d.ungroup(gid)
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		there.n.loop.mu.Lock()
 		defer there.n.loop.mu.Unlock()
 		if len(there.n.groups.byID) > 0 {

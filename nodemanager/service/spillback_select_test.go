@@ -9,6 +9,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // crowd is a node whose driver has submitted one task for each of many other nodes. The test plays those nodes. The node searches for them
@@ -32,7 +33,7 @@ func openCrowd(t *testing.T, nodes int) *crowd {
 	c.d = c.driver()
 	c.function = c.d.template(aFunction, only("far"))
 	c.submit(nodes)
-	await(t, func() (why string) {
+	wait.UntilMet(t, func() (why string) {
 		c.withJob(func(_ *Node, j *job, _ *template) {
 			if len(j.links) == 0 {
 				why = "the node connects to no peer"

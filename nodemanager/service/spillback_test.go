@@ -14,6 +14,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // fakeNetwork connects the nodes of a test.
@@ -271,7 +272,7 @@ func TestRefsTravelBetweenNodesInsideValues(t *testing.T) {
 	}
 	p.d.release(x, c.object(0))
 	p.d.silence()
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		if p.there.objects() > 0 {
 			return "the other node keeps what nobody holds"
 		}
@@ -454,7 +455,7 @@ func TestAnActorOnALostNodeIsRestarted(t *testing.T) {
 	far.crash()
 	far = there.worker()
 	far.done(far.executes(actor), "restarted")
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		here.n.loop.mu.Lock()
 		defer here.n.loop.mu.Unlock()
 		if here.n.actors.byID[actor.id].Incarnation() != 2 {
@@ -494,7 +495,7 @@ func (w *world) cut() {
 // alone waits until a node has handled the loss of its peer and has no remote objects.
 func (w *world) alone() {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
 		if len(w.n.remote.byID) > 0 {
@@ -542,7 +543,7 @@ func TestLostResultsAreReconstructed(t *testing.T) {
 	p.d.release(p.busy.object(0), second.object(0))
 	if got := p.here.objects(); got != 0 {
 		p.d.silence()
-		await(t, func() string {
+		wait.UntilMet(t, func() string {
 			if n := p.here.objects(); n != 0 {
 				return "objects are left"
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/segment"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // Values in shared memory, as sections 4 and 7 of docs/protocol.md have them.
@@ -355,7 +356,7 @@ func TestAClientThatCannotMakeSegmentsWritesThoseOfTheNode(t *testing.T) {
 		t.Error("what others read can be changed")
 	}
 	d.release(c.object(0))
-	await(t, func() (left string) {
+	wait.UntilMet(t, func() (left string) {
 		w.locked(func(n *Node) {
 			if s := n.store.Stats(); s.UsedBytes != 0 {
 				left = fmt.Sprintf("%d bytes of the store", s.UsedBytes)

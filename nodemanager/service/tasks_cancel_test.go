@@ -5,6 +5,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // Cancellation and deadlines, in every state of a task.
@@ -166,7 +167,7 @@ func TestAWorkerWithAnAbandonedTaskStopsWithItsLastActor(t *testing.T) {
 	wk.executes(c) // and does not return
 	d.send(&mobulav1.KillActor{ActorId: goes.TaskId, NoRestart: true})
 	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED)
-	await(t, func() string {
+	wait.UntilMet(t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
 		if !w.n.workers.byID[wk.process.spec.Worker].Retired() {

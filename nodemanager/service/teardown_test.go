@@ -7,6 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // looked returns how many objects the node has visited that no event named.
@@ -19,7 +20,7 @@ func (w *world) looked() int {
 // gone waits until these are the job's only workers on the node.
 func (w *world) gone(of *peer, but ...*peer) {
 	w.t.Helper()
-	await(w.t, func() string {
+	wait.UntilMet(w.t, func() string {
 		w.n.loop.mu.Lock()
 		defer w.n.loop.mu.Unlock()
 		for _, x := range w.n.workers.byID {

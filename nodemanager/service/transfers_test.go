@@ -10,6 +10,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // borrowing is a task on a second node that is about to return refs to objects that this second node owns.
@@ -97,7 +98,7 @@ func TestALineageRecordIsStoredBeforeItsRefIsSentAndDeletedWithItsObject(t *test
 	}
 	b.far.release(put)
 	b.d.release(b.parent.object(0))
-	await(t, func() (why string) {
+	wait.UntilMet(t, func() (why string) {
 		b.there.locked(func(n *Node) {
 			for _, j := range n.jobs.byID {
 				if left := b.storedPieces(); left+j.lineage.Bytes()+j.lineage.records.Len() != 0 {
@@ -256,7 +257,7 @@ func (c *threeNodes) lose(t *testing.T, nodes []string, objects ...id.Object) {
 	}
 	origin.alone()
 	answer()
-	await(t, func() (why string) {
+	wait.UntilMet(t, func() (why string) {
 		origin.locked(func(n *Node) {
 			if len(n.transfers.active) > 0 {
 				why = "a transfer has not ended"

@@ -10,6 +10,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // Processes that die, at every step of what they do.
@@ -227,7 +228,7 @@ func TestTheLossOfAZygoteCostsAnActorOneRestart(t *testing.T) {
 			second.orphaned.Store(true)
 			first.process.exit(lost)
 			first.hungUp()
-			await(t, func() string {
+			wait.UntilMet(t, func() string {
 				w.n.loop.mu.Lock()
 				defer w.n.loop.mu.Unlock()
 				if w.n.workers.get(first.process.spec.Worker) != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
@@ -175,8 +176,8 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 			c.edit(&s)
 			pr := p.startSpec(s)
 			if c.hangs {
-				await(t, "the process prints nothing", func() bool { return len(pr.tail.lines()) > 0 })
-				await(t, "the process is not killed", func() bool {
+				wait.Until(t, "the process prints a line", func() bool { return len(pr.tail.lines()) > 0 })
+				wait.Until(t, "the process is killed", func() bool {
 					_ = pr.Conn().SetReadDeadline(time.Now()) // The hour is over. This fails once the pool has closed the connection.
 					return len(p.events) > 0
 				})
@@ -209,7 +210,7 @@ func TestTheLastOutputIsKeptIfItsReaderIsSlow(t *testing.T) {
 		pr.readers[i] = newCapture(func(line []byte) { lines = append(lines, string(line)) })
 	}
 	pr.copying.Go(func() { // This reader does not get to read before its pipe is closed.
-		await(t, "the pipe is not closed", func() bool { return pr.outputs[0].SetReadDeadline(time.Time{}) != nil })
+		wait.Until(t, "the pipe is closed", func() bool { return pr.outputs[0].SetReadDeadline(time.Time{}) != nil })
 	})
 	_, err = writers[0].WriteString("last words\n")
 	if err := errors.Join(err, closeAll(writers[:])); err != nil {
@@ -323,16 +324,10 @@ func onDyingThread(t *testing.T, f func()) {
 	var wg sync.WaitGroup
 	wg.Go(run)
 	wg.Wait()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); ; <-tick.C {
-		if _, err := os.Stat(fmt.Sprintf("/proc/self/task/%d", tid)); errors.Is(err, os.ErrNotExist) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the thread does not end")
-		}
-	}
+	wait.Until(t, "the thread exits", func() bool {
+		_, err := os.Stat(fmt.Sprintf("/proc/self/task/%d", tid))
+		return errors.Is(err, os.ErrNotExist)
+	})
 }
 
 func TestProgramMayBeDeletedAndItsDescriptorMayHaveAnyNumber(t *testing.T) {
@@ -576,20 +571,13 @@ func TestSubprocessesEndWithTheirWorker(t *testing.T) {
 // reap has ended.
 func awaitGone(t *testing.T, pids []int) {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(waitLimit); ; <-tick.C {
+	wait.Until(t, fmt.Sprintf("the processes %v exit", pids), func() bool {
 		pids = slices.DeleteFunc(slices.Clone(pids), func(pid int) bool {
 			p, ok := guard.Lookup(pid)
 			return !ok || p.State == 'Z' || p.State == 'X'
 		})
-		if len(pids) == 0 {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("processes %v are alive after %v", pids, waitLimit)
-		}
-	}
+		return len(pids) == 0
+	})
 }
 
 func TestPoolStartsManyWorkersAtOnce(t *testing.T) {

@@ -200,18 +200,6 @@ func exhaustMemory() {
 // waitLimit is how long a test waits for something that must happen.
 const waitLimit = time.Minute
 
-// await polls a condition, and fails with the given text if it does not become true.
-func await(t *testing.T, otherwise string, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(waitLimit); !holds(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatal(otherwise)
-		}
-	}
-}
-
 // pool is a pool under test and what it reports.
 type pool struct {
 	*Pool

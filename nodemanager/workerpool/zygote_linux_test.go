@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // The zygote is the real one of the Python client; what it forks here is a worker of the test's own, which needs nothing but Python.
@@ -182,7 +183,7 @@ func TestAPreloadedZygoteReplacesTheFirst(t *testing.T) {
 	second := p.startSpec(spec("view")) // It starts the preloaded zygote.
 	p.ready(second)
 	p.exit(second)
-	await(t, "workers are still forked from the first zygote", func() bool {
+	wait.Until(t, "workers are no longer forked from the first zygote", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return p.zygoteSlots[zygoteKey(spec("view"))].zygote != old.forked.zygote

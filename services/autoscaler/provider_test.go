@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mobula-dev/mobula/services/autoscaler/decision"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func writeFile(t *testing.T, path, text string) {
@@ -171,11 +171,8 @@ func TestALocalNodeThatExitsOrHangsIsCleanedUp(t *testing.T) {
 		if err := p.Launch(t.Context(), "g", 1); err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(time.Minute); instancesOf(t, p, 1)[0].Ended != ended; time.Sleep(exitPoll) {
-			if time.Now().After(deadline) {
-				t.Errorf("the instance is %+v, want %q", instancesOf(t, p, 1), ended)
-				break
-			}
+		if !wait.Within(wait.Limit).Poll(func() bool { return instancesOf(t, p, 1)[0].Ended == ended }) {
+			t.Errorf("the instance is %+v, want %q", instancesOf(t, p, 1), ended)
 		}
 		if err := p.Terminate(t.Context(), instancesOf(t, p, 1)[0]); err != nil {
 			t.Fatal(err)

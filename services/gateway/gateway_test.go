@@ -31,6 +31,7 @@ import (
 	"github.com/mobula-dev/mobula/services/gateway/relay"
 	"github.com/mobula-dev/mobula/services/httpapi"
 	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // These tests cover who may open and resume a session, and what closes it.
@@ -46,7 +47,7 @@ func TestADriverNeedsATokenThatMaySubmit(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{})
 	expired := c.createToken(httproute.Submit, time.Millisecond)
-	await(t, "the token has expired", func() bool { return time.Now().After(expired.Expires) })
+	wait.Until(t, "the token has expired", func() bool { return time.Now().After(expired.Expires) })
 	cfg := c.config()
 	cfg.Token = expired.Secret
 	wantRefusal(t, cfg, denied, "expired") // The next token that is created may delete this one.
@@ -204,7 +205,7 @@ func TestANodeThatStopsGivesItsReason(t *testing.T) {
 	openSession(t, c.config()).Fail(wire.ErrClosed)
 	c.awaitNoSessions()
 	c.dial(clusterToken, firstAttempt) // It never reads, and must not keep the node from stopping.
-	await(t, "the session exists", func() bool { return len(c.sessions()) == 1 })
+	wait.Until(t, "the session exists", func() bool { return len(c.sessions()) == 1 })
 	check(t, c.agent.Close())
 	c.awaitLog("the node of this job has stopped")
 }
@@ -247,7 +248,7 @@ func TestAMessageThatIsCutShortIsSentAgain(t *testing.T) {
 	check(t, conn.SetDeadline(time.Now().Add(waitLimit)))
 	must(fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: node\r\nAuthorization: Bearer %s\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n", httproute.DriversPath+firstAttempt, clusterToken))
-	await(t, "the session exists", func() bool { return len(c.sessions()) == 1 })
+	wait.Until(t, "the session exists", func() bool { return len(c.sessions()) == 1 })
 	must(conn.Write([]byte{0x81, 0x80 | 100, 0, 0, 0, 0})) // This is the header of a text message of 100 bytes.
 	tcp, _ := conn.(*net.TCPConn)
 	check(t, tcp.CloseWrite())

@@ -34,6 +34,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }
@@ -54,15 +55,6 @@ func check(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
-	}
-}
-
-func await(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitLimit); !done(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until %s", what)
-		}
 	}
 }
 
@@ -142,7 +134,7 @@ func (c *cluster) Write(p []byte) (int, error) {
 
 func (c *cluster) awaitLog(text string) {
 	c.t.Helper()
-	await(c.t, "the log has "+text, func() bool {
+	wait.Until(c.t, "the log has "+text, func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return strings.Contains(c.log.String(), text)
@@ -157,7 +149,7 @@ func (c *cluster) sessions() []*session {
 
 func (c *cluster) awaitNoSessions() {
 	c.t.Helper()
-	await(c.t, "the gateway has no sessions", func() bool { return len(c.sessions()) == 0 })
+	wait.Until(c.t, "the gateway has no sessions", func() bool { return len(c.sessions()) == 0 })
 }
 
 func (c *cluster) hostPort() string { return must(url.Parse(c.access.URL)).Host }

@@ -18,6 +18,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/snapshot"
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // These tests cover what a session carries.
@@ -86,7 +87,7 @@ func TestOutputIsDroppedFirstWhileADriverIsAway(t *testing.T) {
 	p.SetDown(false)
 	expect[mobulav1.Result](d, mobulav1.FrameKind_FRAME_KIND_RESULT)
 	p.Cut() // A new connection begins with an acknowledgement.
-	await(t, "the driver has caught up", func() bool { return c.sessions()[0].link.Backlog() == 0 })
+	wait.Until(t, "the driver has caught up", func() bool { return c.sessions()[0].link.Backlog() == 0 })
 	node.send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{})
 	expect[mobulav1.Result](d, mobulav1.FrameKind_FRAME_KIND_RESULT)
 	shown, reported, warned := 0, 0, false
@@ -142,7 +143,7 @@ func TestAFailedUploadKeepsNoRoom(t *testing.T) {
 		must(conn.Write(make([]byte, 2<<20))) // It is more than the socket holds, so it returns only after the grant.
 		check(t, conn.Close())
 	}
-	await(t, "the store has room", func() bool { return d.write([]byte("x")).GetError() == nil })
+	wait.Until(t, "the store has room", func() bool { return d.write([]byte("x")).GetError() == nil })
 }
 
 func TestTheFilesOfAJobReachTheNode(t *testing.T) {

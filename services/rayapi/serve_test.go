@@ -16,6 +16,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // The test program stands in for Python if it gets Python's arguments. It does what the words in a file say.
@@ -102,11 +103,7 @@ func TestOnlyAValidFileOrAShutdownInterruptsAnImport(t *testing.T) {
 	}
 
 	want(t, h, 200, "", put("shop:app"))
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(want(t, h, 200, "shop:app", get), "DEPLOY_FAILED"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the file has not failed")
-		}
-	}
+	wait.Until(t, "the deployment fails", func() bool { return strings.Contains(want(t, h, 200, "shop:app", get), "DEPLOY_FAILED") })
 	want(t, h, 200, `"message":"there is no module shop"`, get)
 	want(t, h, 200, `"controller_info":{"node_id":"ab"}`, get)
 	want(t, h, 200, noApplications, get+"?api_type=imperative")

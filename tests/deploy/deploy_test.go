@@ -141,18 +141,6 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// eventually repeats a check until it returns nil.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(waitLimit)
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-}
-
 // get returns a page of a server on loopback.
 func get(url string) (string, error) {
 	client := http.Client{Timeout: waitLimit, Transport: &http.Transport{DisableKeepAlives: true}}

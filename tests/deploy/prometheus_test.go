@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mobula-dev/mobula/tests/framework/scrape"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const prometheusDir = "../../deploy/prometheus"
@@ -92,7 +93,7 @@ func TestEverySelectorOfTheAlertsMatchesASeriesOfARealNode(t *testing.T) {
 	t.Parallel()
 	rules, address := readRules(t), startBusyNode(t)
 	var exported map[string]*dto.MetricFamily
-	eventually(t, func() error {
+	wait.Within(waitLimit).UntilNoError(t, func() error {
 		page, err := get("http://" + address + "/metrics")
 		if err == nil {
 			exported, err = scrape.Parse(page)
@@ -136,7 +137,7 @@ func TestPrometheusScrapesANodeAndNoticesTasksThatDoNotStart(t *testing.T) {
 	writeFile(t, filepath.Join(dir, "targets.yml"), fmt.Sprintf("[{labels: {role: server}, targets: [%q]}]", startBusyNode(t)))
 	server := start(t, environment(dir), prometheus, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", "127.0.0.1:0")
 	address := server.awaitLog(t, `msg="Listening on".* address=(127\.0\.0\.1:\d+)\s`)[1]
-	eventually(t, func() error {
+	wait.Within(waitLimit).UntilNoError(t, func() error {
 		page, err := get("http://" + address + "/api/v1/rules")
 		var answer struct {
 			Data struct {

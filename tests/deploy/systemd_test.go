@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const systemdDir = "../../deploy/systemd"
@@ -71,7 +73,7 @@ func (s service) start(t *testing.T) *process {
 // awaitLog waits until the process has logged a text that matches a pattern, and returns the submatches.
 func (p *process) awaitLog(t *testing.T, pattern string) (match []string) {
 	t.Helper()
-	eventually(t, func() error {
+	wait.Within(waitLimit).UntilNoError(t, func() error {
 		if match = regexp.MustCompile(pattern).FindStringSubmatch(readFile(t, p.logPath)); match == nil {
 			return fmt.Errorf("%v has not logged %q", p.cmd.Args, pattern)
 		}
@@ -89,7 +91,7 @@ func TestCommandLinesOfTheUnitsFormAClusterAndDrainOnStop(t *testing.T) {
 	}
 	await := func(pattern string, count int, args ...string) {
 		t.Helper()
-		eventually(t, func() error {
+		wait.Within(waitLimit).UntilNoError(t, func() error {
 			if out := ask(args...); len(regexp.MustCompile(pattern).FindAllString(out, -1)) != count {
 				return fmt.Errorf("%v does not have %s %d times:\n%s", args, pattern, count, out)
 			}

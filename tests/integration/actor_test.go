@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -268,7 +269,7 @@ func drop[T any](h *T) {
 // collect runs the garbage collector until condition holds: handles are given up by it.
 func collect(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	harness.Eventually(t, harness.WaitLimit, what, func() bool { gc(); return condition() })
+	wait.Until(t, what, func() bool { gc(); return condition() })
 }
 
 func TestHandlesTravelInsideValues(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -27,7 +28,7 @@ func cancelled[T any](t *testing.T, ref mobula.Ref[T], execution mobula.Executio
 // awaitQueued waits until the node has a queued task. A worker's submission may reach the node after the worker has reached a gate.
 func awaitQueued(ctx context.Context, t *testing.T) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, "a task is queued", func() bool {
+	wait.Until(t, "a task is queued", func() bool {
 		tasks, err := mobula.ListTasks(ctx, mobula.Filter{State: "QUEUED"})
 		return err == nil && len(tasks) > 0
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/user"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -49,7 +50,7 @@ func TestDeadlocksAreReportedToTheDriver(t *testing.T) {
 				named := func(text string) bool {
 					return strings.Contains(text, deadlockWarning) && strings.Contains(text, "user.Friend.Ask") && strings.Contains(text, "user/deadlock.go:")
 				}
-				harness.Eventually(t, namedWithin, "a warning that names the deadlock", func() bool { return named(out.String()) })
+				wait.Within(namedWithin).Until(t, "a warning that names the deadlock", func() bool { return named(out.String()) })
 				if text, err := mobula.Explain(ctx, ref); err != nil || !named(text) {
 					t.Errorf("explained as %s, %v", text, err)
 				}

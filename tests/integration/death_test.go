@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -98,7 +99,7 @@ func TestDriverTakesItsNodeAndWorkersAlong(t *testing.T) {
 // allGone checks that processes end in time.
 func allGone(t *testing.T, pids []int) {
 	t.Helper()
-	harness.Eventually(t, goneWithin, fmt.Sprintf("the end of the processes %v", pids), func() bool {
+	wait.Within(goneWithin).Until(t, fmt.Sprintf("the end of the processes %v", pids), func() bool {
 		return !slices.ContainsFunc(pids, harness.Alive)
 	})
 }
@@ -200,7 +201,7 @@ func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper 
 // the background.
 func awaitGuard(t *testing.T, node int) {
 	t.Helper()
-	harness.Eventually(t, harness.WaitLimit, "the node has a guard", func() bool {
+	wait.Until(t, "the node has a guard", func() bool {
 		return slices.ContainsFunc(harness.Children(node), func(pid int) bool {
 			name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 			return err == nil && string(name) == "mobula:guard\n"

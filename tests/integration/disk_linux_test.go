@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -81,14 +82,14 @@ func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("a task on a node whose disk is full returns %d", got)
 		}
-		harness.Eventually(t, harness.WaitLimit, "the node says that its disk is full", func() bool { return strings.Contains(node.Stderr(), "disk is full") })
+		wait.Until(t, "the node says that its disk is full", func() bool { return strings.Contains(node.Stderr(), "disk is full") })
 		if err := failure(t, named); !strings.Contains(err.Error(), "disk is full") {
 			t.Errorf("a name that cannot be written down is refused without the reason: %v", err)
 		}
 
 		room()
 		after := 0
-		harness.Eventually(t, harness.WaitLimit, "writes succeed when there is room", func() bool {
+		wait.Until(t, "writes succeed when there is room", func() bool {
 			limited, cancel := context.WithTimeout(ctx, harness.WaitLimit)
 			defer cancel()
 			after, err = putKeys(limited, t, "after", 5)

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -381,7 +382,7 @@ func TestClientThatClaimsToReadAndDoesNotIsCut(t *testing.T) {
 				break // cut already
 			}
 		}
-		harness.Eventually(t, 2*harness.WaitLimit, "the client is cut", func() bool { return harness.Status(t, node.Address).GetJobs() == 1 })
+		wait.Within(2*harness.WaitLimit).Until(t, "the client is cut", func() bool { return harness.Status(t, node.Address).GetJobs() == 1 })
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("another driver got %d", got)
 		}

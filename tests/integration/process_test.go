@@ -17,6 +17,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -72,7 +73,7 @@ func TestOutputOfWorkersReachesTheDriver(t *testing.T) {
 		harness.Get(t, work.PrintRemote(ctx, 3, 10))
 		pid := harness.Get(t, work.HereRemote(ctx)).PID
 		for _, line := range []string{"out 0 xxxxxxxxxx", "err 2 xxxxxxxxxx", fmt.Sprintf("pid=%d", pid)} {
-			harness.Eventually(t, harness.WaitLimit, "the output has "+line, func() bool { return out.has(line) })
+			wait.Until(t, "the output has "+line, func() bool { return out.has(line) })
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -227,7 +228,7 @@ func TestPythonTasksEndWithTheirContext(t *testing.T) {
 		ctx := openPython(t)
 		said := func(t *testing.T, path, want string) {
 			t.Helper()
-			harness.Eventually(t, harness.WaitLimit, "the task says "+want, func() bool {
+			wait.Until(t, "the task says "+want, func() bool {
 				b, err := os.ReadFile(path)
 				return err == nil && string(b) == want
 			})

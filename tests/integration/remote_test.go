@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/cutproxy"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -26,26 +27,19 @@ func up(t *testing.T) *cutproxy.Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	home, err := fixture.NodeDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(home, "node")
-	run := func(args ...string) {
-		cmd := exec.Command(program, args...)
-		cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+home, "XDG_RUNTIME_DIR="+home, "TMPDIR="+home, "RAY_AUTH_TOKEN=", "OTEL_SECRET=of the node")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("mobula %s: %v\n%s", args[0], err, out)
-		}
-	}
+	node := fixture.NewNode(t, program, "up", "--dashboard-port=0", "--cpus=2")
+	home := filepath.Dir(node.Dir)
+	node.Host = ""
+	node.Env = []string{"XDG_STATE_HOME=" + home, "XDG_RUNTIME_DIR=" + home, "TMPDIR=" + home, "RAY_AUTH_TOKEN=", "OTEL_SECRET=of the node"}
+	node.Start()
 	t.Cleanup(func() {
-		run("down", "--address", dir)
-		if err := os.RemoveAll(home); err != nil {
-			t.Error(err)
+		down := exec.Command(program, "down", "--address", node.Dir)
+		down.Env = append(os.Environ(), node.Env...)
+		if out, err := down.CombinedOutput(); err != nil {
+			t.Errorf("mobula down: %v\n%s", err, out)
 		}
 	})
-	run("up", "-d", "--dir", dir, "--dashboard-port", "0", "--cpus", "2", "--store-bytes", "64MiB")
-	hostPort, token := harness.Gateway(t, dir)
+	hostPort, token := harness.Gateway(t, node.Dir)
 	proxy, err := cutproxy.Start(cutproxy.Config{Target: hostPort})
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +72,7 @@ func TestRemoteDriver(t *testing.T) {
 			t.Errorf("a worker has %+v (%v), want a copy of the directory, the node's variables and the option's", seen, err)
 		}
 		harness.Get(t, work.PrintRemote(ctx, 1, 3))
-		harness.Eventually(t, harness.WaitLimit, "the worker's output arrives", func() bool { return out.has("out 0 xxx") })
+		wait.Until(t, "the worker's output arrives", func() bool { return out.has("out 0 xxx") })
 		if items, err := read(ctx, work.NewReelRemote(ctx).TurnRemote(ctx, 2)); err != nil || len(items) != 2 {
 			t.Errorf("an actor's stream has %v, %v", items, err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/user"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -155,7 +156,7 @@ func TestWhatWorkersPrintedIsSeenWhenTheDriverExits(t *testing.T) {
 	t.Parallel()
 	p := harness.StartDriver(t, "exits", "")
 	p.Wait(t)
-	harness.Eventually(t, harness.WaitLimit, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
+	wait.Until(t, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
 }
 
 // printsTwice is a program whose worker prints two lines, and then 2,000 more when the test lets a task pass the gate, which is the input.
@@ -181,20 +182,20 @@ func TestTheNodePrintsWhatItsKilledDriverHadNotWritten(t *testing.T) {
 		g := gate.New(t)
 		d := harness.StartDriver(t, "prints twice", g.Address())
 		early := func() int { return strings.Count(d.Stderr(), " 0 x\n") }
-		harness.Eventually(t, harness.WaitLimit, "the driver writes two lines", func() bool { return early() == 2 })
+		wait.Until(t, "the driver writes two lines", func() bool { return early() == 2 })
 		g.Open("driver", "")
 		g.Await(t, "submitted")
 		task, node := g.Await(t, "task"), harness.Embedded(t)
-		harness.Eventually(t, harness.WaitLimit, "the node has the tasks", func() bool { return harness.Status(t, node).GetTasks().GetWaiting() == 2 })
+		wait.Until(t, "the node has the tasks", func() bool { return harness.Status(t, node).GetTasks().GetWaiting() == 2 })
 		harness.Stop(t, d.PID())
 		task.Release("")
-		harness.Eventually(t, harness.WaitLimit, "the tasks finish", func() bool {
+		wait.Until(t, "the tasks finish", func() bool {
 			tasks := harness.Status(t, node).GetTasks()
 			return tasks.GetWaiting()+tasks.GetQueued()+tasks.GetRunning() == 0
 		})
 		d.Signal(t, syscall.SIGKILL)
 		d.Wait(t)
-		harness.Eventually(t, harness.WaitLimit, "the node writes the last line", func() bool { return strings.Contains(d.Stderr(), "line 1999\n") })
+		wait.Until(t, "the node writes the last line", func() bool { return strings.Contains(d.Stderr(), "line 1999\n") })
 		if got := strings.Count(d.Stderr(), ") line "); got != 2000 {
 			t.Errorf("%d lines were written, want 2000", got)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -130,7 +131,7 @@ func TestADamagedDiskLosesAValueAndSaysSo(t *testing.T) {
 			refs = append(refs, ref)
 		}
 		var files []string
-		harness.Eventually(t, harness.WaitLimit, "no spill file is being written", func() bool { // The node spills ahead of the need.
+		wait.Until(t, "no spill file is being written", func() bool { // The node spills ahead of the need.
 			node := harness.Status(t, harness.Embedded(t)).GetNode()
 			files = openFiles(t, node.GetRecord().GetPid(), dir)
 			return node.GetStore().GetDiskBytes()/size == uint64(len(files))

@@ -11,6 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -79,7 +80,7 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 				held = append(held, ref)
 				waiting <- err
 			}()
-			harness.Eventually(t, harness.WaitLimit, "the put waits", func() bool {
+			wait.Until(t, "the put waits", func() bool {
 				return harness.Status(t, harness.Embedded(t)).GetNode().GetStore().GetWaiting() == 1
 			})
 			held[0].Release()

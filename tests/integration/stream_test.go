@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/cluster"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -140,7 +141,7 @@ func TestAStreamEndsWhenItsLoopIsLeft(t *testing.T) {
 				defer cancel()
 				leave(ctx, cancel, g)
 				if name != "by Close" { // it may not have begun
-					harness.Eventually(t, harness.WaitLimit, "the producer returns", func() bool { return g.Count("end") == 1 })
+					wait.Until(t, "the producer returns", func() bool { return g.Count("end") == 1 })
 				}
 				harness.Get(t, work.AddRemote(context.WithoutCancel(ctx), 1, 1)) // has the CPU
 			})

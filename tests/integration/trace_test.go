@@ -15,6 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 	"github.com/mobula-dev/mobula/tests/framework/otlp"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -61,7 +62,7 @@ func TestOneTraceFollowsATaskThroughTheProcesses(t *testing.T) {
 					"OTEL_EXPORTER_OTLP_PROTOCOL="+protocol, "OTEL_BSP_SCHEDULE_DELAY=10", "OTEL_SERVICE_NAME=")
 				held := g.Await(t, "held")
 				node := harness.Embedded(t)
-				harness.Eventually(t, harness.WaitLimit, "a task queues", func() bool { return harness.Status(t, node).GetTasks().GetQueued() == 1 })
+				wait.Until(t, "a task queues", func() bool { return harness.Status(t, node).GetTasks().GetQueued() == 1 })
 				queuing := time.Now() // From here to there the task queues: nothing else is going on.
 				released := time.Now()
 				held.Release("")

@@ -20,7 +20,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -145,7 +145,7 @@ func TestFinishedJobsLeaveABoundedAmountBehind(t *testing.T) { //nolint:parallel
 		}
 	}
 	// The archive of a working directory stays open for a minute. This wait does not call measure, which collects garbage.
-	harness.Eventually(t, 3*time.Minute, "the goroutines and descriptors of finished jobs are gone", func() bool {
+	wait.Within(3*time.Minute).Until(t, "the goroutines and descriptors of finished jobs are gone", func() bool {
 		return int64(runtime.NumGoroutine()) <= first.goroutines+spare && openDescriptors() <= first.descriptors+spare
 	})
 	last := measure(root)

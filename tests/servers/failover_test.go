@@ -19,6 +19,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -78,16 +79,16 @@ func (p *program) finish() {
 // knows waits until a node has learnt of servers, and has written that down for its next start.
 func (n *node) knows(servers ...*node) {
 	n.t.Helper()
-	eventually(n.t, "the node knows the servers", func() bool {
-		text, err := os.ReadFile(filepath.Join(n.dir, "addresses"))
-		return err == nil && !slices.ContainsFunc(servers, func(s *node) bool { return !bytes.Contains(text, []byte(s.host+":")) })
+	wait.Until(n.t, "the node knows the servers", func() bool {
+		text, err := os.ReadFile(filepath.Join(n.Dir, "addresses"))
+		return err == nil && !slices.ContainsFunc(servers, func(s *node) bool { return !bytes.Contains(text, []byte(s.Host+":")) })
 	})
 }
 
 // stateOf returns how a node lists another.
 func (n *node) stateOf(other *node) string {
 	for _, row := range poll[struct{ Nodes []map[string]any }](n, "list", "nodes").Nodes {
-		if row["node_id"] == other.id() {
+		if row["node_id"] == other.ID() {
 			return fmt.Sprint(row["state"])
 		}
 	}
@@ -103,13 +104,13 @@ func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	second, third := first.joiner("--control").start(), first.joiner("--control").start()
 	p.near.knows(second, third)
 	p.far.knows(second, third)
-	first.kill()
+	first.Kill()
 	p.works()
 	put(p.ctx, t, "during")
-	eventually(t, "the first head is declared dead", func() bool { return second.stateOf(first) == "dead" })
+	wait.Until(t, "the first head is declared dead", func() bool { return second.stateOf(first) == "dead" })
 	p.finish()
 	third.joiner().start().has("before", "during")
-	p.far.kill()
+	p.far.Kill()
 	p.far.start() // with the address of the first head
 	healthy(first.start(), second, third)
 	first.has("before", "during")
@@ -121,8 +122,8 @@ func TestFiveServersOutliveTwo(t *testing.T) {
 	all := startServers(t, 5, "--shards=4")
 	p := startProgram(t, all[0])
 	leader := slices.Index(all, healthy(all...))
-	all[leader].kill()
-	all[(leader+1)%5].signal(syscall.SIGSTOP)
+	all[leader].Kill()
+	all[(leader+1)%5].Signal(syscall.SIGSTOP)
 	put(p.ctx, t, "key")
 	p.finish()
 	all[(leader+2)%5].has("key")
@@ -134,20 +135,20 @@ func TestWithoutAMajorityCallsSaySoAndWorkGoesOn(t *testing.T) {
 	all := startServers(t, 3)
 	p := startProgram(t, all[0])
 	put(p.ctx, t, "before")
-	all[0].kill()
-	all[1].kill()
+	all[0].Kill()
+	all[1].Kill()
 	leaseOver := time.After(modestLease + time.Second)
 	if _, err := mobula.GetKey(p.ctx, "before"); err == nil || !strings.Contains(err.Error(), "no majority of the 3 servers") || !strings.Contains(err.Error(), "keep working") {
 		t.Errorf("a read: %v", err)
 	}
 	refused(t, "majority", "list", "jobs", p.near.at())
-	refused(t, "majority", all[2].joiner().args()...)
+	refused(t, "majority", all[2].joiner().Args()...)
 	if list := ask[serverList](all[2], "controlplane", "servers"); list.Majority {
 		t.Errorf("servers: %+v", list)
 	}
 	<-leaseOver
 	p.works()
-	all[2].kill()
+	all[2].Kill()
 	healthy(all[1].start(), all[2].start(), all[0].start()) // the first of them starts without the others
 	put(p.ctx, t, "later")
 	p.finish()
@@ -160,11 +161,11 @@ func TestMemberEndsWhenTheServersStayAway(t *testing.T) {
 	all := startServers(t, 3)
 	member := all[0].joiner("--outage-timeout=3s").start()
 	ctx := member.open()
-	all[0].kill()
+	all[0].Kill()
 	put(ctx, t, "it has failed over")
-	all[1].kill()
-	all[2].kill()
-	member.ends("the node has stopped: the control plane has not answered")
+	all[1].Kill()
+	all[2].Kill()
+	member.AwaitExit("the node has stopped: the control plane has not answered")
 }
 
 func TestServerThatIsCutOffEndsItsWorkAndVotesOn(t *testing.T) {
@@ -175,13 +176,13 @@ func TestServerThatIsCutOffEndsItsWorkAndVotesOn(t *testing.T) {
 	work.StopRemote(all[0].open(), g.Address(), "task")
 	task := g.Await(t, "task")
 	for _, other := range all[1:] { // the first cannot tell that from a network in which they go on without it
-		other.signal(syscall.SIGSTOP)
+		other.Signal(syscall.SIGSTOP)
 	}
 	task.AwaitGone(t)
 	for _, other := range all[1:] {
-		other.signal(syscall.SIGCONT)
+		other.Signal(syscall.SIGCONT)
 	}
-	eventually(t, "the node has restarted", func() bool { return strings.Count(all[0].log(), "node is ready") > 1 })
+	wait.Until(t, "the node has restarted", func() bool { return strings.Count(all[0].Log(), "node is ready") > 1 })
 	healthy(all...)
 	ctx := all[0].open()
 	put(ctx, t, "key")
@@ -194,16 +195,16 @@ type victim struct {
 	inbound *valve
 }
 
-func (v victim) hangFile() string { return v.dir + ".hang" }
+func (v victim) hangFile() string { return v.Dir + ".hang" }
 
 func startVictims(t *testing.T) (all []*node, victims map[*node]victim) {
 	t.Helper()
 	victims = make(map[*node]victim)
-	for command := []string{"up", "--shards=2"}; len(all) < 3; command = joinIn(all[0].log(), "--control") {
+	for command := []string{"up", "--shards=2"}; len(all) < 3; command = joinIn(all[0].Log(), "--control") {
 		v := victim{node: newNode(t, command...)}
-		inside := net.JoinHostPort(v.host, "6381")
+		inside := net.JoinHostPort(v.Host, "6381")
 		v.inbound = openValve(t, inside)
-		v.command = append(v.command, "--listen="+inside, "--advertise="+v.inbound.address, "--fault=disk:hang-while="+v.hangFile())
+		v.Command = append(v.Command, "--listen="+inside, "--advertise="+v.inbound.address, "--fault=disk:hang-while="+v.hangFile())
 		all, victims[v.node] = append(all, v.start()), v
 	}
 	return all, victims
@@ -241,8 +242,8 @@ func TestFailoverIsAPause(t *testing.T) {
 		name         string
 		inject, heal func(victim)
 	}{
-		{"killed", victim.kill, func(v victim) { v.start() }},
-		{"paused", func(v victim) { v.signal(syscall.SIGSTOP) }, func(v victim) { v.signal(syscall.SIGCONT) }},
+		{"killed", victim.Kill, func(v victim) { v.start() }},
+		{"paused", func(v victim) { v.Signal(syscall.SIGSTOP) }, func(v victim) { v.Signal(syscall.SIGCONT) }},
 		{"cut off one way", func(v victim) { v.inbound.shut.Store(true) }, func(v victim) { v.inbound.shut.Store(false) }},
 		{"disk hangs", func(v victim) { check(v.t, os.WriteFile(v.hangFile(), nil, 0o600)) }, func(v victim) { check(v.t, os.Remove(v.hangFile())) }},
 	} {
@@ -282,7 +283,7 @@ func TestWritesHappenOnceWhateverBecomesOfTheirRPCs(t *testing.T) {
 	server := newNode(t, command...).start()
 	stop := count(server.joiner().start().open(), t)
 	for _, kind := range kinds {
-		eventually(t, kind+" has fired", func() bool { return strings.Count(server.log(), "fault="+strings.TrimSuffix(kind, "=5ms")) >= 8 })
+		wait.Until(t, kind+" has fired", func() bool { return strings.Count(server.Log(), "fault="+strings.TrimSuffix(kind, "=5ms")) >= 8 })
 	}
 	writes := stop()
 	if got, err := mobula.GetKey(server.open(), "count"); err != nil || string(got.Value) != fmt.Sprint(writes) {

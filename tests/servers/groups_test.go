@@ -40,11 +40,11 @@ var groupModel = porcupine.Model{
 
 // session is a driver that speaks the protocol itself: the Go API has no placement groups.
 func (n *node) session() *wire.Conn {
-	token, err := os.ReadFile(filepath.Join(n.dir, "token"))
+	token, err := os.ReadFile(filepath.Join(n.Dir, "token"))
 	check(n.t, err)
 	secret, err := hex.DecodeString(strings.TrimSpace(string(token)))
 	check(n.t, err)
-	nc, err := net.Dial("unix", filepath.Join(n.dir, "node.sock"))
+	nc, err := net.Dial("unix", filepath.Join(n.Dir, "node.sock"))
 	check(n.t, err)
 	conn := wire.NewConn(nc, 0)
 	n.t.Cleanup(func() { _ = conn.Close() }) // its node may have ended
@@ -123,7 +123,7 @@ func TestHistoryOfPlacementGroupsIsLinearizable(t *testing.T) {
 	made := 0
 	for o := range done {
 		if history = append(history, o); len(history) == clients*steps/3 {
-			leader.kill()
+			leader.Kill()
 		}
 		if op, _ := o.Input.(groupOp); op.verb == "make" && o.Output != "" {
 			made++

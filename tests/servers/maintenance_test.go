@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -20,20 +21,20 @@ func TestOneServerGoesOnAfterRecover(t *testing.T) {
 	t.Parallel()
 	all := startServers(t, 3, "--shards=2")
 	left := all[2]
-	all[0].kill() // so that the one that is left has what is acknowledged
+	all[0].Kill() // so that the one that is left has what is acknowledged
 	put(left.open(), t, "before")
-	all[1].kill()
-	refused(t, "Stop it first", "controlplane", "recover", "--dir", left.dir)
+	all[1].Kill()
+	refused(t, "Stop it first", "controlplane", "recover", "--dir", left.Dir)
 	must(t, "down", left.at())
-	report := must(t, "controlplane", "recover", "--dir", left.dir)
+	report := must(t, "controlplane", "recover", "--dir", left.Dir)
 	t.Log(report)
-	if !strings.Contains(report, "lost") || !strings.Contains(report, all[0].host) || !strings.Contains(report, "Nothing was changed") {
+	if !strings.Contains(report, "lost") || !strings.Contains(report, all[0].Host) || !strings.Contains(report, "Nothing was changed") {
 		t.Error("the report does not say what may be lost, and with whom")
 	}
-	refused(t, "one of several servers", "up", "--dir", left.dir)
-	must(t, "controlplane", "recover", "--dir", left.dir, "--yes")
+	refused(t, "one of several servers", "up", "--dir", left.Dir)
+	must(t, "controlplane", "recover", "--dir", left.Dir, "--yes")
 	put(left.start().open(), t, "later")
-	refused(t, "in an empty directory", all[1].args()...)
+	refused(t, "in an empty directory", all[1].Args()...)
 	next := left.joiner("--control").start()
 	healthy(left, next)
 	next.has("before", "later")
@@ -55,21 +56,21 @@ func TestBackupIsRestoredAsANewCluster(t *testing.T) {
 	flipped[len(flipped)/2] ^= 1
 	for _, damaged := range [][]byte{nil, whole[:len(whole)-1], flipped} {
 		check(t, os.WriteFile(path+".damaged", damaged, 0o600))
-		refused(t, "mobula: restore", "restore", path+".damaged", "--dir", restored.dir)
+		refused(t, "mobula: restore", "restore", path+".damaged", "--dir", restored.Dir)
 	}
-	must(t, "restore", path, "--dir", restored.dir)
+	must(t, "restore", path, "--dir", restored.Dir)
 	restored.start().joiner("--control").start().has("before")
-	refused(t, "another cluster", restored.joiner("--token", joinIn(all[0].log())[3]).args()...)
-	refused(t, "Stop it first", "restore", path, "--dir", restored.dir)
-	restored.kill()
-	refused(t, "restore into an empty directory", "restore", path, "--dir", restored.dir)
+	refused(t, "another cluster", restored.joiner("--token", joinIn(all[0].Log())[3]).Args()...)
+	refused(t, "Stop it first", "restore", path, "--dir", restored.Dir)
+	restored.Kill()
+	refused(t, "restore into an empty directory", "restore", path, "--dir", restored.Dir)
 }
 
 // The samples are never made again: they stand for the backups that users have.
 func TestBackupsOfOlderVersionsAreRestored(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "up", "--listen=", "--shards=4")
-	must(t, "restore", filepath.Join("testdata", "first-format.backup"), "--dir", n.dir)
+	must(t, "restore", filepath.Join("testdata", "first-format.backup"), "--dir", n.Dir)
 	n.start().has("before")
 	must(t, "backup", filepath.Join(t.TempDir(), "backup"), n.at()) // a node that is alone can be backed up too
 }
@@ -84,7 +85,7 @@ func TestFlagsThatMakeNoSenseAreRefused(t *testing.T) {
 		"--outage-timeout=-1s":                 "is negative",
 		"--fault=Nothing:duplicate":            "there is no method Nothing",
 	} {
-		refused(t, words, newNode(t, strings.Fields("up "+flags)...).args()...)
+		refused(t, words, newNode(t, strings.Fields("up "+flags)...).Args()...)
 	}
 }
 
@@ -109,19 +110,19 @@ func TestClusterIsUpgradedNodeByNode(t *testing.T) {
 	all := startServers(t, 3, "--shards=2")
 	members := []*node{all[0].joiner("--cpus=1").start(), all[0].joiner("--cpus=1").start()}
 	driverNode := all[0].joiner()
-	driverNode.binary = next
+	driverNode.Binary = next
 	ctx := driverNode.start().open()
 	stop := count(ctx, t)
 	actor := work.NewLogRemote(ctx, "first", mobula.CPU(0.5), mobula.MaxRestarts(1), mobula.MaxTaskRetries(1))
 	for i, n := range slices.Concat(all, members) {
 		healthy(all...)
-		must(t, "drain", n.id(), driverNode.at())
-		n.ends("node is stopping")
+		must(t, "drain", n.ID(), driverNode.at())
+		n.AwaitExit("node is stopping")
 		if i == 0 {
-			eventually(t, "it is missed", func() bool { return strings.Contains(must(t, "controlplane", "servers", all[1].at()), "silent") })
-			refused(t, "not a majority", "drain", all[1].id(), driverNode.at())
+			wait.Until(t, "it is missed", func() bool { return strings.Contains(must(t, "controlplane", "servers", all[1].at()), "silent") })
+			refused(t, "not a majority", "drain", all[1].ID(), driverNode.at())
 		}
-		n.binary = next
+		n.Binary = next
 		n.start()
 		harness.Get(t, actor.AppendRemote(ctx, "line"))
 		harness.Get(t, work.AddRemote(ctx, 1, 2))
@@ -155,28 +156,28 @@ func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
 	t.Parallel()
 	long(t, "builds another version")
 	first := newNode(t, "up")
-	first.binary = olderBinary(t)
+	first.Binary = olderBinary(t)
 	old := first.start().joiner("--cpus=1", "--resource=old=1")
-	old.binary = first.binary
+	old.Binary = first.Binary
 	p := startProgram(t, first)
 	old.start()
 	put(p.ctx, t, "before")
-	refused(t, "upgrade it first", first.joiner("--control").args()...)
+	refused(t, "upgrade it first", first.joiner("--control").Args()...)
 
 	must(t, "down", first.at())
-	first.binary = binary
+	first.Binary = binary
 	first.start()
 	harness.Get(t, work.AddRemote(p.ctx, 1, 2, mobula.Resource("old", 1)))
-	must(t, "drain", old.id(), first.at())
-	old.ends("node is stopping")
-	old.binary = binary
+	must(t, "drain", old.ID(), first.at())
+	old.AwaitExit("node is stopping")
+	old.Binary = binary
 	old.start()
 
 	second, third := first.joiner("--control").start(), first.joiner("--control").start()
 	for _, member := range []*node{old, p.near, p.far} {
 		member.knows(second, third)
 	}
-	first.kill()
+	first.Kill()
 	old.has("before")
 	p.finish()
 }

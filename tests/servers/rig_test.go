@@ -5,21 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // waitLimit is far above what anything takes: a test that meets it has found a hang.
@@ -74,16 +71,6 @@ func withModestLease(t *testing.T) {
 	modest.Store(t, true)
 }
 
-// eventually asks less often than the harness does: most conditions here start a process.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for pause, end := backoff.New(20*time.Millisecond, 300*time.Millisecond), time.Now().Add(waitLimit); !condition(); pause.Wait(t.Context()) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", waitLimit, what)
-		}
-	}
-}
-
 // run runs the binary to its end, and returns all that it has printed.
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
@@ -113,105 +100,31 @@ func refused(t *testing.T, words string, args ...string) {
 	}
 }
 
-// node is a directory, and the process that runs there.
+// node adds the operations that these tests repeat to a node.
 type node struct {
-	t       *testing.T
-	binary  string
-	dir     string
-	host    string // a loopback address of its own, so that nobody takes its port while it is down
-	command []string
-	process *os.Process
-	ended   chan struct{}
+	*fixture.Node
+	t *testing.T
 }
 
 // newNode prepares a node without CPUs, unless the command says otherwise.
 func newNode(t *testing.T, command ...string) *node {
 	t.Helper()
-	root, err := fixture.NodeDir()
-	check(t, err)
-	n := &node{t: t, binary: binary, dir: filepath.Join(root, "node"), command: command}
-	n.host = fmt.Sprintf("127.%d.%d.%d", 1+rand.N(250), rand.N(250), 1+rand.N(250))
-	t.Cleanup(func() {
-		if n.process != nil {
-			n.kill()
-		}
-		if log := n.log(); t.Failed() {
-			t.Logf("the node at %s, %v:\n%s", n.host, n.command, log[max(0, len(log)-3000):])
-		}
-		check(t, os.RemoveAll(root))
-	})
+	n := &node{Node: fixture.NewNode(t, binary, command...), t: t}
+	if _, ok := modest.Load(t); ok && testing.Short() {
+		n.Env = []string{fixture.LeaseVariable + "=" + modestLease.String()}
+	}
 	return n
 }
 
-func (n *node) args() []string {
-	return append([]string{n.command[0], "--dir", n.dir, "--listen", n.host, "--cpus=0", "--gpus=0", "--store-bytes=64MiB"}, n.command[1:]...)
-}
-
-// launch starts the next epoch of the node.
-func (n *node) launch() {
-	log, err := os.Create(n.dir + ".log")
-	check(n.t, err)
-	cmd := exec.Command(n.binary, n.args()...)
-	if _, ok := modest.Load(n.t); ok && testing.Short() {
-		cmd.Env = append(os.Environ(), fixture.LeaseVariable+"="+modestLease.String())
-	}
-	cmd.Stdout, cmd.Stderr = log, log
-	check(n.t, errors.Join(cmd.Start(), log.Close()))
-	ended := make(chan struct{})
-	n.process, n.ended = cmd.Process, ended
-	go func() {
-		_ = cmd.Wait() // its log tells
-		close(ended)
-	}()
-}
-
-// start does so and waits until it is ready.
+// start calls Start, and returns the node.
 func (n *node) start() *node {
 	n.t.Helper()
-	n.launch()
-	n.says("Mobula is ready")
+	n.Start()
 	return n
 }
 
-func (n *node) log() string {
-	text, _ := os.ReadFile(n.dir + ".log") // none before its first start
-	return string(text)
-}
-
-// says waits until this epoch has printed some words.
-func (n *node) says(words string) {
-	n.t.Helper()
-	eventually(n.t, "the node says "+words, func() bool { return !n.runs() || strings.Contains(n.log(), words) })
-	if !strings.Contains(n.log(), words) {
-		n.t.Fatalf("the node at %s has ended, and does not say %q", n.host, words)
-	}
-}
-
-func (n *node) runs() bool {
-	select {
-	case <-n.ended:
-		return false
-	default:
-		return true
-	}
-}
-
-// ends waits until the node has ended by itself, with some words.
-func (n *node) ends(words string) {
-	n.t.Helper()
-	eventually(n.t, "the node ends", func() bool { return !n.runs() })
-	n.says(words)
-}
-
-func (n *node) kill() {
-	_ = n.process.Kill() // it may have ended
-	<-n.ended
-}
-
-func (n *node) signal(s syscall.Signal) { check(n.t, n.process.Signal(s)) }
-
 // at is the flag with which a command asks this node.
-func (n *node) at() string { return "--address=" + n.dir }
+func (n *node) at() string { return "--address=" + n.Dir }
 
 // ask runs a command at a node and reads its JSON.
 func ask[T any](n *node, args ...string) (answer T) {
@@ -232,20 +145,13 @@ func poll[T any](n *node, args ...string) (answer T) {
 	return answer
 }
 
-func (n *node) id() string {
-	text, err := os.ReadFile(filepath.Join(n.dir, "node"))
-	var who struct{ Node string }
-	check(n.t, errors.Join(err, json.Unmarshal(text, &who)))
-	return who.Node
-}
-
 // joinIn finds the command to join in what was printed.
 func joinIn(output string, flags ...string) []string {
 	return append(strings.Fields(regexp.MustCompile(`join \S+ --token \w+`).FindString(output)), flags...)
 }
 
 // joiner prepares a node that joins at this server.
-func (n *node) joiner(flags ...string) *node { return newNode(n.t, joinIn(n.log(), flags...)...) }
+func (n *node) joiner(flags ...string) *node { return newNode(n.t, joinIn(n.Log(), flags...)...) }
 
 // startServers starts a cluster, of which each server joins at the one before.
 func startServers(t *testing.T, count int, flags ...string) []*node {
@@ -272,13 +178,13 @@ type serverList struct {
 func healthy(all ...*node) (leader *node) {
 	all[0].t.Helper()
 	for _, n := range all {
-		eventually(n.t, "all servers vote", func() bool {
+		wait.Until(n.t, "all servers vote", func() bool {
 			var list serverList
 			out, err := run(n.t, "controlplane", "servers", "--json", n.at())
 			well := err == nil && json.Unmarshal([]byte(out), &list) == nil && list.Majority && len(list.Servers) == len(all)
 			leader = nil
 			for _, s := range list.Servers {
-				i := slices.IndexFunc(all, func(n *node) bool { return n.id() == s.Node })
+				i := slices.IndexFunc(all, func(n *node) bool { return n.ID() == s.Node })
 				if well = well && i >= 0 && s.State == "voting" && s.Trouble == ""; well && slices.Contains(s.Leads, 0) {
 					leader = all[i]
 				}
@@ -292,7 +198,7 @@ func healthy(all ...*node) (leader *node) {
 // open makes this process a driver at the node.
 func (n *node) open() context.Context {
 	n.t.Helper()
-	ctx, stop, err := mobula.Init(context.Background(), mobula.WithAddress(n.dir), mobula.WithNamespace("tests"))
+	ctx, stop, err := mobula.Init(context.Background(), mobula.WithAddress(n.Dir), mobula.WithNamespace("tests"))
 	check(n.t, err)
 	n.t.Cleanup(stop)
 	return ctx
@@ -321,7 +227,7 @@ func (n *node) has(want ...string) {
 // copyOf copies the files of a node's directory to another place.
 func copyOf(n *node, to string) {
 	n.t.Helper()
-	if out, err := exec.Command("cp", "-a", n.dir, to).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", "-a", n.Dir, to).CombinedOutput(); err != nil {
 		n.t.Fatalf("%v: %s", err, out)
 	}
 }

@@ -17,7 +17,7 @@ const samples = "../../controlplane/replica/testdata/"
 
 func (n *node) hasTheSample() {
 	n.t.Helper()
-	ctx, stop, err := mobula.Init(context.Background(), mobula.WithAddress(n.dir), mobula.WithNamespace("shop"))
+	ctx, stop, err := mobula.Init(context.Background(), mobula.WithAddress(n.Dir), mobula.WithNamespace("shop"))
 	check(n.t, err)
 	defer stop()
 	entries, err := mobula.ListKeys(ctx, "")
@@ -50,9 +50,9 @@ func TestNodeStartsOnAStoredDirectoryOfFormat2(t *testing.T) {
 	n := newNode(t, "up")
 	stored, err := zip.OpenReader(samples + "format-2.zip")
 	check(t, err)
-	check(t, errors.Join(os.CopyFS(n.dir, stored), stored.Close(), os.Chmod(n.dir, 0o700)))
+	check(t, errors.Join(os.CopyFS(n.Dir, stored), stored.Close(), os.Chmod(n.Dir, 0o700)))
 	n.start().hasTheSample()
-	if got, want := n.id(), "e354445a5bbf56b368d3d06c7e31c3a8"; got != want {
+	if got, want := n.ID(), "e354445a5bbf56b368d3d06c7e31c3a8"; got != want {
 		t.Errorf("the node has the id %s, want %s", got, want)
 	}
 }
@@ -60,6 +60,6 @@ func TestNodeStartsOnAStoredDirectoryOfFormat2(t *testing.T) {
 func TestNodeStartsOnAStoredBackupOfFormat2(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "up")
-	must(t, "restore", samples+"format-2.backup", "--dir", n.dir)
+	must(t, "restore", samples+"format-2.backup", "--dir", n.Dir)
 	n.start().hasTheSample()
 }

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/serve"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 func times(factor int) func(context.Context) ModelHandle {
@@ -86,7 +86,7 @@ func TestCallsThatWaitGoTogether(t *testing.T) {
 				}
 			})
 		}
-		harness.Eventually(t, time.Minute, "two batches wait", func() bool { return d.Counts().Queued == 2 })
+		wait.Until(t, "two batches wait", func() bool { return d.Counts().Queued == 2 })
 		return nil
 	})
 	if callers.Wait(); err != nil || sizes.Load() != 4*4+1 {

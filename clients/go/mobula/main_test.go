@@ -15,6 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/cluster"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/demo"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // ctx carries the session that all examples share. Its cluster has a node with 2 CPUs in zone a, and a node with 1 CPU, 1 GPU and a disk in zone b.
@@ -25,7 +26,7 @@ var address string
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	check(os.Setenv("MOBULA_TEST_LEASE", "30s")) // A busy machine may stall a node for longer than the usual lease.
+	check(os.Setenv(fixture.LeaseVariable, fixture.LongLease))
 	dir := setUpLanguages()
 	nodes := must(cluster.Start(context.Background(),
 		cluster.Node{CPUs: 2, Labels: map[string]string{"zone": "a"}},

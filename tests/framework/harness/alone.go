@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const (
@@ -151,7 +153,7 @@ func dump(mark string, pid int) {
 	for _, p := range append(marked(mark), pid) {
 		_ = syscall.Kill(p, syscall.SIGQUIT) // one that has gone has nothing to print
 	}
-	poll(3*time.Second, func() bool { return len(marked(mark)) == 0 })
+	wait.Within(3 * time.Second).Poll(func() bool { return len(marked(mark)) == 0 })
 	for _, p := range append(marked(mark), pid) {
 		_ = syscall.Kill(p, syscall.SIGKILL) // as above
 	}
@@ -160,7 +162,7 @@ func dump(mark string, pid int) {
 // noneLeft checks that no process of the test outlives it, and ends those that do.
 func noneLeft(t *testing.T, mark string) {
 	t.Helper()
-	if poll(goneLimit, func() bool { return len(marked(mark)) == 0 }) {
+	if wait.Within(goneLimit).Poll(func() bool { return len(marked(mark)) == 0 }) {
 		return
 	}
 	for _, pid := range marked(mark) {
@@ -179,17 +181,17 @@ func checkLeaks(t *testing.T, before []string, running goleak.Option) {
 	others := func() []int {
 		return slices.DeleteFunc(marked(mark), func(pid int) bool { return pid == os.Getpid() })
 	}
-	if !poll(goneLimit, func() bool { return len(others()) == 0 }) {
+	if !wait.Within(goneLimit).Poll(func() bool { return len(others()) == 0 }) {
 		for _, pid := range others() {
 			t.Errorf("process %d (%s) is left after the sessions were stopped", pid, command(pid))
 		}
 	}
 	var leaked error
-	if !poll(goneLimit, func() bool { leaked = goleak.Find(running); return leaked == nil }) { // Find itself waits for less than a second.
+	if !wait.Within(goneLimit).Poll(func() bool { leaked = goleak.Find(running); return leaked == nil }) { // Find itself waits for less than a second.
 		t.Errorf("goroutines are left: %v", leaked)
 	}
 	var after []string
-	if !poll(goneLimit, func() bool { after = descriptors(t); return len(after) <= len(before) }) {
+	if !wait.Within(goneLimit).Poll(func() bool { after = descriptors(t); return len(after) <= len(before) }) {
 		t.Errorf("descriptors are left:\nbefore %s\nafter  %s", strings.Join(before, " "), strings.Join(after, " "))
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // The variables that tell a process of the test's executable what it is.
@@ -36,7 +36,7 @@ const nodeProgram = "node"
 
 // WaitLimit is how long the harness waits for what must happen. It is far above what anything takes, also with the race detector on a
 // busy machine: a test that meets it has found a hang.
-const WaitLimit = time.Minute
+const WaitLimit = wait.Limit
 
 // Program is what a child process of a test does in place of tests. What it writes to out is for Process.Line.
 type Program func(ctx context.Context, input string, out io.Writer) error
@@ -164,29 +164,4 @@ func Kind(t *testing.T, err error, kind mobula.ErrorKind) *mobula.Error {
 		t.Fatalf("error of kind %v says nothing", kind)
 	}
 	return e
-}
-
-// Eventually waits until condition holds. It is for what has no event to wait for, such as the end of another's process.
-func Eventually(t *testing.T, within time.Duration, what string, condition func() bool) {
-	t.Helper()
-	if !poll(within, condition) {
-		t.Fatalf("not within %v: %s", within, what)
-	}
-}
-
-// poll asks until condition holds or the time is over. It asks less often the longer it waits, because many conditions read all of /proc.
-func poll(within time.Duration, condition func() bool) bool {
-	pause := backoff.New(2*time.Millisecond, 100*time.Millisecond)
-	deadline := time.NewTimer(within)
-	defer deadline.Stop()
-	for {
-		if condition() {
-			return true
-		}
-		select {
-		case <-deadline.C:
-			return condition()
-		case <-time.After(pause.Next()):
-		}
-	}
 }

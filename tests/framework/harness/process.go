@@ -185,16 +185,7 @@ type Node struct {
 func StartNode(t *testing.T, cfg agent.Config) *Node {
 	t.Helper()
 	if cfg.Dir == "" {
-		dir, err := fixture.NodeDir()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			if err := os.RemoveAll(dir); err != nil {
-				t.Error(err)
-			}
-		})
-		cfg.Dir = dir
+		cfg.Dir = fixture.Dir(t)
 	}
 	p := startNode(t, cfg)
 	n := &Node{Process: p, Dir: cfg.Dir}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // pids lists the processes of the machine.
@@ -54,7 +56,7 @@ func Stop(t *testing.T, pid int) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatalf("stop process %d: %v", pid, err)
 	}
-	Eventually(t, WaitLimit, fmt.Sprintf("process %d is stopped", pid), func() bool {
+	wait.Until(t, fmt.Sprintf("process %d is stopped", pid), func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		return err == nil && !slices.ContainsFunc(threads, func(path string) bool {
 			b, err := os.ReadFile(path)

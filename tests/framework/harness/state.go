@@ -10,6 +10,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // Embedded returns the address of the node that the open session of a test that runs alone has started.
@@ -69,7 +70,7 @@ func leftover(s *mobulav1.GetStatusResponse) string {
 func CheckEmpty(t *testing.T, address string, prepare func()) {
 	t.Helper()
 	var left string
-	if !poll(WaitLimit, func() bool {
+	if !wait.Within(WaitLimit).Poll(func() bool {
 		if prepare != nil {
 			prepare()
 		}

@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const (
@@ -130,27 +132,13 @@ func (m *Module) close(t testing.TB) {
 // NoneLeft checks that no process of the module is left, and ends those that are.
 func (m *Module) NoneLeft(t testing.TB) {
 	t.Helper()
-	deadline := time.NewTimer(goneLimit)
-	defer deadline.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		left := running(m.Dir, m.tmp)
-		if len(left) == 0 {
-			return
+	var left map[int]string
+	wait.Within(goneLimit).Poll(func() bool { left = running(m.Dir, m.tmp); return len(left) == 0 })
+	for pid, program := range left {
+		t.Errorf("process %d of %s is left", pid, program)
+		if p, err := os.FindProcess(pid); err == nil {
+			_ = p.Kill() // it may have ended meanwhile
 		}
-		select {
-		case <-tick.C:
-			continue
-		case <-deadline.C:
-		}
-		for pid, program := range left {
-			t.Errorf("process %d of %s is left", pid, program)
-			if p, err := os.FindProcess(pid); err == nil {
-				_ = p.Kill() // it may have ended meanwhile
-			}
-		}
-		return
 	}
 }
 

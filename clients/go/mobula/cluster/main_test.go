@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	check(os.Setenv("MOBULA_TEST_LEASE", "30s")) // A busy machine may stall a node for longer than the usual lease.
+	check(os.Setenv(fixture.LeaseVariable, fixture.LongLease))
 	os.Exit(m.Run())
 }
 
