@@ -34,9 +34,9 @@ func (r *rig) allRecords(m *machine) (records []*mobulav1.Record) {
 }
 
 // wantSampleRecords compares every field of every record with what the version that wrote the samples has read from them.
-func (r *rig) wantSampleRecords(m *machine, adjust ...func(got, want *mobulav1.Record)) {
+func (r *rig) wantSampleRecords(m *machine, sample string, adjust ...func(got, want *mobulav1.Record)) {
 	r.t.Helper()
-	text, err := os.ReadFile("testdata/format-2.json")
+	text, err := os.ReadFile("testdata/" + sample + ".json")
 	r.must(err)
 	want := new(mobulav1.ListRecordsResponse)
 	r.must(protojson.Unmarshal(text, want))
@@ -78,18 +78,23 @@ func (r *rig) wantSampleUsable(m *machine) {
 
 func TestStoredDirectoryOfFormat2HasAllItsRecords(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		m := r.machine()
-		stored, err := zip.OpenReader("testdata/format-2.zip")
-		r.must(err)
-		control, err := fs.Sub(stored, "control")
-		r.must(err)
-		r.must(errors.Join(os.CopyFS(m.dir, control), stored.Close()))
-		r.start(m)
-		r.wantSampleRecords(m)
-		r.wantSampleUsable(m)
-	})
+	for _, sample := range []string{"format-2", "70f1692"} {
+		t.Run(sample, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
+				m := r.machine()
+				stored, err := zip.OpenReader("testdata/" + sample + ".zip")
+				r.must(err)
+				control, err := fs.Sub(stored, "control")
+				r.must(err)
+				r.must(errors.Join(os.CopyFS(m.dir, control), stored.Close()))
+				r.start(m)
+				r.wantSampleRecords(m, sample)
+				r.wantSampleUsable(m)
+			})
+		})
+	}
 }
 
 func TestStoredBackupHasAllItsRecords(t *testing.T) {
@@ -105,7 +110,7 @@ func TestStoredBackupHasAllItsRecords(t *testing.T) {
 			t.Errorf("the backup is described as %q, want %q", got, want)
 		}
 		r.start(m)
-		r.wantSampleRecords(m, withoutEnd)
+		r.wantSampleRecords(m, "format-2", withoutEnd)
 		r.wantLive(m, mobulav1.Table_TABLE_NODES, 0)
 		r.wantLive(m, mobulav1.Table_TABLE_ACTORS, 0)
 		r.wantSampleUsable(m)

@@ -213,6 +213,15 @@ def test_the_first_stored_format_is_read_and_written():
         decode(zlib.compress(json.dumps({**sample, "format": FORMAT + 1}).encode()))
 
 
+def test_the_state_of_commit_70f1692_keeps_every_field():
+    """A controller of that commit has written the sample. Never change it."""
+    sample = SAMPLE.with_name("stored_state_70f1692.json").read_bytes()
+    state = decode(zlib.compress(sample))
+    assert state.deployments["shop/Shop"].spec.config.autoscaling_config.max_replicas == 3
+    assert [(r.key, r.phase) for r in state.replicas.values()] == [("shop/Shop", Phase.RUNNING)]
+    assert json.loads(zlib.decompress(encode(state))) == json.loads(sample)
+
+
 def test_the_first_format_of_stored_values_is_read():
     header = "02" + "00000000" + "00000001" + "0000000000000019"
     assert _store.decode_value(bytes.fromhex(header + "8005950e000000000000007d948c057072696365944b02732e")) == {"price": 2}
