@@ -13,8 +13,8 @@ import (
 // Limit is how long a test waits by default. Even on a busy machine and under the race detector, only a hang takes that long.
 const Limit = time.Minute
 
-// pauseMin and pauseMax limit the pause between two polls.
-const pauseMin, pauseMax = time.Millisecond, 100 * time.Millisecond
+// shortestPause and longestPause limit the pause between two polls.
+const shortestPause, longestPause = time.Millisecond, 100 * time.Millisecond
 
 // Poller polls conditions on the goroutine of its caller.
 type Poller struct {
@@ -73,7 +73,7 @@ func (p Poller) Poll(holds func() bool) bool {
 		if waited >= p.limit {
 			return false
 		}
-		pause := cmp.Or(p.pause, min(max(pauseMin, waited/10, 2*time.Since(polled)), pauseMax))
+		pause := cmp.Or(p.pause, min(max(shortestPause, waited/10, 2*time.Since(polled)), longestPause))
 		time.Sleep(min(pause, p.limit-time.Since(start)))
 	}
 }
