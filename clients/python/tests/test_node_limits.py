@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula._session import objects, registry
 from mobula.cluster_utils import Cluster
-from support.eventually import eventually
 
 SIZE = 90_000
 KINDS = ["puts", "tasks", "calls", "items"]
@@ -70,7 +70,7 @@ def test_small_values_above_the_budget_spill_and_leave_the_driver(kind: str, mon
     check(refs)
 
     async def gather() -> list[bytes]:
-        return await asyncio.gather(*refs[200:])
+        return list(await asyncio.gather(*refs[200:]))
 
     assert asyncio.run(gather()) == [future.result() for future in [ref.future() for ref in refs[200:]]] == list(images(300))[200:]
     assert sum(ref._session.has_value(ref._id) for ref in refs) < 150
@@ -137,12 +137,12 @@ def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind
 def test_530_actors_start() -> None:
     mobula.init(num_cpus=2)
 
-    @mobula.remote
     class Idle:
         def one(self) -> int:
             return 1
 
-    actors: list[Any] = [Idle.options().remote() for _ in range(530)]
+    idle: Any = mobula.remote(Idle)
+    actors = [idle.remote() for _ in range(530)]
     assert sum(mobula.get([actor.one.remote() for actor in actors])) == 530
 
 
