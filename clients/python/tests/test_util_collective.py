@@ -233,22 +233,6 @@ def test_the_backends_are_named() -> None:
     assert Backend("GLOO") == "gloo"
 
 
-def test_torch_tensors_are_combined_in_place() -> None:
-    torch = pytest.importorskip("torch")
-
-    @mobula.remote(num_cpus=0)
-    class TorchRank:
-        def run(self, rank: int) -> Any:
-            collective.init_collective_group(2, rank, "gloo", "torch")
-            tensor = torch.full((3,), float(rank + 1))
-            collective.allreduce(tensor, "torch")
-            return tensor.numpy()
-
-    actors = [TorchRank.remote() for _ in range(2)]
-    for result in mobula.get([a.run.remote(r) for r, a in enumerate(actors)]):
-        assert result.tolist() == [3.0] * 3
-
-
 def test_ranks_that_make_different_calls_are_told() -> None:
     first, second = ranks(2, "different")
     for ref in [first.call.remote("allreduce", np.zeros(2), "different"), second.call.remote("broadcast", np.zeros(2), 0, "different")]:

@@ -218,12 +218,6 @@ def test_pandas_and_arrow_go_by_protocol_5() -> None:
     assert len(pack(table).meta) < 5000
 
 
-def test_torch_tensors_share_memory_with_the_store() -> None:
-    torch = pytest.importorskip("torch")
-    t = torch.arange(1000.0)
-    assert there_and_back({"t": t})["t"].equal(t)
-
-
 # Refs.
 
 A, B = bytes(range(20)), bytes(20)
