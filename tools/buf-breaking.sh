@@ -12,8 +12,8 @@ trap 'rm -rf "$other"' EXIT
 for ref in "refs/heads/$1" "refs/remotes/origin/$1"; do
   if [[ -n $(git ls-tree --name-only "$ref" proto/ 2>/dev/null) ]]; then
     git archive "$ref" proto buf.yaml | tar -x -C "$other"
-    .bin/buf breaking --against "$other"
+    tools/buf/node_modules/.bin/buf breaking --against "$other"
     exit
   fi
 done
-echo "no schemas on branch $1 to compare with: compatibility not checked"
+tools/skip.sh buf-breaking "the clone has no branch $1"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Usage: fuzz.sh DURATION
+# Usage: fuzz.sh DURATION PART PARTS
 #
-# Runs every fuzz target of the module for DURATION, one after the other (each takes all cores), and fails at the end if any
-# failed. A failing input is left under the package's testdata/fuzz: commit it with the fix.
+# Divides the fuzz targets of the module into PARTS, and runs each target of part PART (from 1) for DURATION. It fails at the end if
+# any target failed. A failing input is left under the package's testdata/fuzz: commit it with the fix.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,13 +16,19 @@ targets() {
     done
 }
 
+chosen=$(targets | awk -v part="$2" -v parts="$3" '(NR - 1) % parts + 1 == part')
+if [[ -z $chosen ]]; then
+  echo "part $2 of $3 has no fuzz targets" >&2
+  exit 2
+fi
+
 failed=()
 while read -r package target; do
   echo "==> fuzz $package $target for $1"
-  if ! go test -run '^$' -fuzz "^$target\$" -fuzztime "$1" "$package" </dev/null; then
+  if ! go test -vet=off -run '^$' -fuzz "^$target\$" -fuzztime "$1" "$package" </dev/null; then
     failed+=("$package $target")
   fi
-done < <(targets)
+done <<<"$chosen"
 
 if ((${#failed[@]} > 0)); then
   echo "fuzz targets that failed:" >&2

@@ -21,6 +21,11 @@ PROGRAMS = sorted((Path(__file__).parent / "third_party").glob("*.py"))
 WANTED = os.environ.get("MOBULA_THIRD_PARTY", "")
 INSTALL_S = 1800
 RUN_S = 300
+# Some of the packages would report their use to their makers.
+NO_TELEMETRY = {
+    "DO_NOT_TRACK": "1", "SCARF_NO_ANALYTICS": "true", "DAFT_ANALYTICS_ENABLED": "0", "FLWR_TELEMETRY_ENABLED": "0",
+    "FLWR_DISABLE_UPDATE_CHECK": "1", "HAMILTON_TELEMETRY_ENABLED": "false", "HF_HUB_DISABLE_TELEMETRY": "1",
+}  # fmt: skip
 
 pytestmark = [
     pytest.mark.skipif(not WANTED, reason="set MOBULA_THIRD_PARTY=1 to fetch packages from PyPI and run what is written for Ray"),
@@ -36,7 +41,7 @@ def requirements(program: Path, kind: str) -> list[str]:
 
 def install(python: Path, packages: list[str], *options: str) -> None:
     if packages:
-        subprocess.run([python, "-m", "pip", "install", "--quiet", *options, *packages], check=True, timeout=INSTALL_S)
+        subprocess.run(["uv", "pip", "install", "--quiet", "--python", python, *options, *packages], check=True, timeout=INSTALL_S)
 
 
 def environment(program: Path, tmp_path: Path) -> Path:
@@ -45,8 +50,8 @@ def environment(program: Path, tmp_path: Path) -> Path:
     python = home / "bin" / "python"
     made = home / "made"
     if not made.exists():
-        venv.create(home, with_pip=True, clear=True)
-        install(python, ["cloudpickle>=3.0", "protobuf>=6.33.6,<8", *requirements(program, "requires")])
+        venv.create(home, clear=True)
+        install(python, ["cloudpickle>=3.0", "protobuf>=6.33.6,<8", "pip", *requirements(program, "requires")])
         install(python, requirements(program, "requires without dependencies"), "--no-deps")
         packages = home / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
         assert not (packages / "ray").exists(), "one of the packages brings Ray"
@@ -61,6 +66,7 @@ def test_program_runs(program: Path, binary: str, tmp_path: Path) -> None:
         pytest.skip("its packages are gigabytes: set MOBULA_THIRD_PARTY=all")
     python = environment(program, tmp_path)
     command = [python, "-m", "mobula.ray", program]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=RUN_S, env={**os.environ, "MOBULA_BINARY": binary})
+    env = {**os.environ, **NO_TELEMETRY, "MOBULA_BINARY": binary}
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=RUN_S, env=env)
     assert done.returncode == 0, done.stderr[-10_000:]
     assert done.stdout.endswith("OK\n") or "\nOK\n" in done.stdout, done.stdout[-2_000:]

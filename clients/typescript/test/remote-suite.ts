@@ -22,7 +22,11 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
 const directory = fileURLToPath(new URL(".", import.meta.url));
 const files = readdirSync(directory).filter((name) => name.endsWith(".test.js") && !LEFT_OUT[name]);
 const names = Object.keys(LEFT_OUT).map((name) => name.replace(/\W/g, "\\$&"));
-const args = ["--test", "--test-timeout=900000", "--test-reporter=spec", `--test-name-pattern=^(?!(${names.join("|")})$)`, ...files];
+const reporters = Object.entries({ spec: "stdout", junit: process.env.JUNIT_REPORT ?? "/dev/null" }).flatMap(([format, destination]) => [
+  `--test-reporter=${format}`,
+  `--test-reporter-destination=${destination}`,
+]);
+const args = ["--test", "--test-timeout=900000", ...reporters, `--test-name-pattern=^(?!(${names.join("|")})$)`, ...files];
 for (const mode of process.argv.length > 2 ? process.argv.slice(2) : ["plain", "cut"]) {
   console.log(`==> node --test: a remote driver, ${mode}`);
   const { status } = spawnSync(process.execPath, args, { cwd: directory, env: { ...process.env, MOBULA_TEST_REMOTE: mode }, stdio: "inherit" });

@@ -22,10 +22,11 @@ def python_with(release):
     venv = ROOT / f".venv-bridge-{release}"
     python = venv / "bin" / "python"
     if not (venv / "installed").exists():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
+        subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", venv], check=True)
         (site,) = venv.glob("lib/*/site-packages")
         (site / "outer.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
-        subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", f"ray[tune,train,serve,data,rllib]=={release}.*"], check=True)
+        pins = [f"--constraint={HERE.parents[2] / name}" for name in ("requirements-dev.txt", "constraints-libraries.txt")]
+        subprocess.run(["uv", "pip", "install", "--quiet", "--python", python, *pins, f"ray[tune,train,serve,data,rllib]=={release}.*"], check=True)
         (venv / "installed").touch()
     return python
 

@@ -1,0 +1,27 @@
+##@ Generated files
+
+GENERATORS := .bin/protoc.built $(addsuffix /node_modules/.built,tools/buf tools/python clients/typescript)
+
+.PHONY: generate
+generate: $(GENERATORS) ## Generate the code of proto/, and the stubs of annotated Go.
+	@tools/generate.sh
+
+.PHONY: generate-check
+generate-check: $(GENERATORS) ## Generate that code in a copy of the checkout, and fail if it differs.
+	@$(FAST_GO) tools/generate-check.sh
+	@echo "==> test vectors"
+	@$(PYTHON) tests/vectors/generate.py --check
+
+.PHONY: dashboard
+dashboard: $(WEB)/node_modules/.built ## Build the dashboard's pages into services/dashboard/web/dist. Commit them with their source.
+	@echo "==> vite build"
+	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent build
+
+.PHONY: docs
+docs: build .venv/built .venv-docs/dependencies ## Build the manual as a site in .site. A broken link fails the build.
+	@echo "==> mkdocs build"
+	@.venv-docs/bin/mkdocs build --strict
+
+.PHONY: docs-serve
+docs-serve: build .venv/built .venv-docs/dependencies ## Serve the manual on this machine, and build it again when a page in docs/ changes.
+	@.venv-docs/bin/mkdocs serve

@@ -1,0 +1,61 @@
+##@ Checks that start no node
+
+# The branch with which the schemas must stay compatible.
+PROTO_BASE ?= main
+BUF := tools/buf/node_modules/.bin/buf
+
+.PHONY: lint
+lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the schemas.
+	@echo "==> gofmt"
+	@files=$$(go list -f '{{.Dir}}/*.go' ./...); \
+	unformatted=$$(gofmt -l $$files); \
+	if [[ -n $$unformatted ]]; then echo "not formatted, run gofmt -w on:"; echo "$$unformatted"; exit 1; fi
+	@echo "==> go vet"
+	@$(FAST_GO) go vet ./...
+	@echo "==> golangci-lint"
+	@.bin/golangci-lint run --allow-parallel-runners ./...
+	@echo "==> buf lint, format, breaking"
+	@$(BUF) lint
+	@$(BUF) format -d --exit-code
+	@tools/buf-breaking.sh "$(PROTO_BASE)"
+
+# Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
+PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/slurm examples tests/bench tests/languages \
+  tools/api tools/docs tools/release tools/stages services/dashboard/web/test/programs
+
+.PHONY: python-lint
+python-lint: python ## Check the style and types of the Python client.
+	@echo "==> ruff check, ruff format, mypy, pyright"
+	@cd clients/python && ../../.venv/bin/ruff check . && ../../.venv/bin/ruff format --check . && ../../.venv/bin/mypy
+	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
+	@cd tools/api && ../../.venv/bin/mypy --strict check.py
+	@cd tools/release && ../../.venv/bin/mypy --strict .
+	@cd tools/stages && ../../.venv/bin/mypy --strict run.py
+	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.bin/mypy-image .
+	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
+	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
+
+.PHONY: typescript-lint
+typescript-lint: typescript ## Check the style of the TypeScript client, and the form of its package.
+	@echo "==> biome, publint, attw"
+	@npm --prefix clients/typescript run --silent lint
+	@npm --prefix clients/typescript run --silent check-package >/dev/null
+
+.PHONY: dashboard-lint
+dashboard-lint: $(WEB)/node_modules/.built ## Check the types and style of the dashboard's pages, and that the built pages match their source.
+	@echo "==> svelte-check, biome, vite build"
+	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent lint
+	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent build -- --outDir build/dist
+	@diff --recursive --brief $(WEB)/dist $(WEB)/build/dist || { echo "the built pages are stale: run make dashboard, and commit them"; exit 1; }
+
+.PHONY: api-check
+api-check: python typescript .venv-libraries/built ## Fail if a public name, parameter or flag of an earlier version is gone.
+	@echo "==> compare the public API with tools/api/records"
+	@.venv-libraries/bin/python tools/api/check.py
+	@cd tools/api && ../../.venv/bin/python $(PYTEST) -p no:asyncio
+
+.PHONY: chart-check
+chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart.
+	@echo "==> helm lint, pytest: the chart"
+	@helm lint --strict --quiet deploy/helm/mobula
+	@.venv/bin/python $(PYTEST) -p no:asyncio -p no:cacheprovider tests/chart

@@ -1,0 +1,120 @@
+##@ Tools and environments
+
+# Programs are installed into the user's cache directory by tools/cached.sh, and linked from .bin. Python environments belong to
+# the checkout, and uv fills them with hard links into its own cache.
+#
+# Several stages run at the same time after `make setup`. So no target here may write a file that is already up to date.
+
+UV_VERSION := 0.13.15
+RAY_VERSION := 2.60.0
+WEB := services/dashboard/web
+
+export PATH := $(CURDIR)/.bin:$(PATH)
+ifdef PIP_INDEX_URL
+export UV_DEFAULT_INDEX ?= $(PIP_INDEX_URL)
+endif
+# The tests start thousands of Python processes. Without bytecode files, each of them would compile the whole client again.
+unexport PYTHONDONTWRITEBYTECODE
+# An unbuffered `print` writes a line in pieces, and a worker's line can land between the pieces. Tests that need this variable set it.
+unexport PYTHONUNBUFFERED
+# With this variable set, Node.js reads all certificates at each start, which triples the start's cost. Only the installations need it.
+NODE_OFFLINE = NODE_EXTRA_CA_CERTS=
+
+.PHONY: setup
+setup: ## Build and install everything that several stages share. That includes torch, which takes some GB.
+	@$(MAKE) --jobs 3 --keep-going python .venv-libraries/built typescript $(WEB)/node_modules/.built .bin/gotestsum.built
+
+# A Go module below tools/ lists its programs as tools. They are built for this machine, whatever GOOS and GOARCH say.
+.bin/%.built: tools/%/go.mod tools/%/go.sum
+	@GOOS= GOARCH= GOWORK=off $(FAST_GO) tools/cached.sh $* "$$(go version; cat tools/$*/* | cksum)" \
+	  'go -C tools/$* build -mod=readonly -buildvcs=false -ldflags="-s -w" -o "$$PREFIX/" tool'
+
+.bin/uv.built: tools/make/setup.mk
+	@tools/cached.sh uv '' '$(PYTHON) -m venv "$$PREFIX/.env"; \
+	  "$$PREFIX/.env/bin/python" -m pip install --quiet --disable-pip-version-check uv==$(UV_VERSION); ln -s .env/bin/uv "$$PREFIX"'
+
+# conda-program installs the program $(1) from the package $(2) of conda-forge.
+conda-program = tools/cached.sh $(1) '' \
+  'micromamba create --quiet --yes --prefix "$$PREFIX/.env" --channel conda-forge $(2); ln -s .env/bin/$(1) "$$PREFIX"'
+
+# Tune and Train are tested against this S3 server. Without micromamba, the tests look for minio on PATH, or are skipped.
+.bin/minio.built:
+	@if command -v micromamba >/dev/null; then $(call conda-program,minio,minio-server); fi
+
+# Helm takes minutes to compile, so it is built only on a machine that has neither Helm nor micromamba.
+.bin/helm.built:
+	@if command -v micromamba >/dev/null; then $(call conda-program,helm,kubernetes-helm); \
+	elif ! command -v helm >/dev/null; then $(FAST_GO) tools/cached.sh helm '' \
+	  'GOBIN="$$PREFIX" go install -gcflags="all=-N -l -dwarf=false" -ldflags="-s -w" helm.sh/helm/v3/cmd/helm@v3.19.0'; fi
+
+# This is the mobula program of an earlier commit.
+.bin/mobula-%.built:
+	@$(FAST_GO) tools/cached.sh mobula-$* '' 'mkdir "$$PREFIX/.source"; git archive $* | tar -x -C "$$PREFIX/.source"; \
+	  CGO_ENABLED=0 go -C "$$PREFIX/.source" build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$*" -o ../mobula-$* ./cmd/mobula; \
+	  rm -r "$$PREFIX/.source"'
+
+DEBIAN_slurm := munge slurmctld slurmd slurm-client uuid-runtime
+DEBIAN_deploy := prometheus systemd
+DEBIAN_gvisor := runsc
+.bin/slurm.built .bin/deploy.built .bin/gvisor.built: .bin/%.built: tools/unpack-debian.sh
+	@echo "==> unpack Debian's $(DEBIAN_$*) (once)"
+	@tools/unpack-debian.sh .bin/$* $(DEBIAN_$*)
+	@touch $@
+
+%/node_modules/.built: %/package.json %/package-lock.json
+	@echo "==> install $* (once)"
+	@npm --prefix $* ci --ignore-scripts --no-audit --no-fund --loglevel=error
+	@touch $@
+
+# python-environment creates the environment in the target's directory. $(1) are the arguments of `pip install`.
+define python-environment
+@echo "==> install $(@D) (once)"
+@$(PYTHON) -m venv --clear --without-pip $(@D)
+@uv pip install --quiet --python $(@D)/bin/python $(1)
+@touch $@
+endef
+
+PYTHON_PINS := $(addprefix clients/python/,requirements-dev.txt pyproject.toml hatch_build.py)
+
+.venv/dependencies: $(PYTHON_PINS) clients/python/requirements-lint.txt | .bin/uv.built
+	$(call python-environment,-r clients/python/requirements-dev.txt -r clients/python/requirements-lint.txt)
+
+.venv-libraries/dependencies: $(PYTHON_PINS) $(wildcard clients/python/*-libraries.txt) | .bin/uv.built
+	$(call python-environment,-r clients/python/requirements-libraries.txt)
+
+.venv-docs/dependencies: tools/docs/requirements.txt | .bin/uv.built
+	$(call python-environment,--no-deps -r $<)
+
+.venv-release/dependencies: tools/release/requirements.txt | .bin/uv.built
+	$(call python-environment,-r $<)
+
+.venv-ray-tests/dependencies: clients/python/requirements-dev.txt | .bin/uv.built
+	$(call python-environment,'ray[default]==$(RAY_VERSION)' 'ray[serve]' \
+	  $$(grep -E '^(hypothesis|joblib|numpy|pandas|pip|psutil|pyarrow|pytest.*)==' $<))
+
+# python-package installs the package as editable, with bin/mobula and, if there is a C compiler, with its extension.
+define python-package
+@MOBULA_BUILD_BINARY="$(CURDIR)/bin/mobula" uv pip install --quiet --python $(@D)/bin/python \
+  --reinstall --no-build-isolation --no-deps --editable clients/python
+@touch $@
+endef
+
+.venv/built: .venv/dependencies $(wildcard clients/python/src/mobula/_c/*) | build
+	$(python-package)
+
+# Both installations write the same extension, so this installation waits for the first.
+.venv-libraries/built: .venv-libraries/dependencies | python
+	$(python-package)
+
+.PHONY: python
+python: build .venv/built ## Create .venv with the Python client as an editable install, and with the tools that check it.
+	@mkdir -p clients/python/src/mobula/_bin
+	@install -C -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
+
+.PHONY: typescript
+typescript: clients/typescript/dist/index.js ## Build the TypeScript client into clients/typescript/dist.
+
+clients/typescript/dist/index.js: clients/typescript/node_modules/.built $(shell find clients/typescript/src clients/typescript/tsconfig*.json)
+	@echo "==> tsc: clients/typescript"
+	@npm --prefix clients/typescript run --silent build
+	@touch $@

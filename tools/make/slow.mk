@@ -1,0 +1,164 @@
+##@ Stages of `make slow`
+
+# How long each fuzz target runs.
+FUZZ_TIME ?= 20s
+# How many clusters `make simulation` simulates.
+SEEDS ?= 2000
+# The first seed and the number of seeds of `make random-types`.
+TYPE_SEED ?= 2
+TYPE_SEEDS ?= 20
+# The first seed and the number of seeds of `make random-programs`, and further flags, such as --clusters 2 or --without partition.
+PROGRAM_SEED ?= 1
+PROGRAM_SEEDS ?= 100
+PROGRAM_FLAGS ?=
+# The commits whose nodes `make upgrade-test` runs beside the current ones.
+UPGRADE_FROM ?= 688c983 $(PREVIOUS)
+
+LONG_integration := -E '/mobula/tests/integration'
+LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'
+LONG_other := -vE '/mobula/(tests/integration|tests/servers|controlplane|cmd)'
+
+go-long-%: $(GO_TEST_NEEDS) ## Run Go tests without -short, under the race detector. % is integration, servers or other.
+	@$(GO_TEST) -race $$($(PACKAGES) | grep $(or $(LONG_$*),$(error there is no target $@)))
+
+.PHONY: many-jobs
+many-jobs: $(GO_TEST_NEEDS) ## Run 5,000 jobs on two nodes, and measure what they leave behind.
+	@$(GO_TEST) ./tests/manyjobs -jobs 5000
+
+.PHONY: simulation
+simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults.
+	@$(GO_TEST) -timeout 0 -run TestSimulation ./controlplane/replica -seeds $(SEEDS)
+
+.PHONY: random-types
+random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on.
+	@$(GO_TEST) -timeout 0 -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
+
+fuzz-%: ## Run a third of the fuzz targets for FUZZ_TIME each. % is 1, 2 or 3.
+	@$(ALONE) $(FAST_LINK) tools/fuzz.sh $(FUZZ_TIME) $* 3
+
+.PHONY: scenarios
+scenarios: python typescript ## Run the failure scenarios, and write docs/scenarios.md.
+	@cd clients/python && $(ALONE) $(WITH_BINARY) ../../.venv/bin/python -m tests.scenarios.report
+
+.PHONY: random-programs
+random-programs: python ## Run PROGRAM_SEEDS random programs from PROGRAM_SEED on, while nodes are killed, paused, drained and partitioned.
+	@cd clients/python && $(ALONE) $(WITH_BINARY) ../../.venv/bin/python -m tests.random_programs $(PROGRAM_SEED) $(PROGRAM_SEEDS) $(PROGRAM_FLAGS)
+
+.PHONY: upgrade-test
+upgrade-test: python ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.
+	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/test_random_programs.py); done
+
+.PHONY: collector-test
+collector-test: $(GO_TEST_NEEDS) .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector.
+	@$(GO_TEST) -run TestATraceGoesOn ./tests/languages -collector "$(CURDIR)/.bin/collector"
+
+.PHONY: remote-test
+remote-test: remote-test-python remote-test-go remote-test-typescript ## Run the next three suites.
+
+.PHONY: cutproxy
+cutproxy:
+	@go build -o bin/cutproxy ./tests/framework/cutproxy/cmd/cutproxy
+
+.PHONY: remote-test-python
+remote-test-python: python typescript cutproxy ## Run the Python tests with remote drivers: directly, and with the connection cut and delayed.
+	@for network in '' '$(CURDIR)/bin/cutproxy -cut-every 300ms -cut-bytes 8000000 -delay 1ms'; do \
+	  echo "==> pytest: through the gateway $$network"; \
+	  ($(call pytest-in,.venv,PYTHONPATH=tests/remote) -p through_gateway --network="$$network" $(SHORT_CORE)); \
+	done
+
+.PHONY: remote-test-go
+remote-test-go: $(GO_TEST_NEEDS) ## Do the same for Go. tests/integration/testdata/not-remote.txt lists the tests that are left out.
+	@for network in plain cut; do \
+	  echo "==> go test: through the gateway, $$network"; \
+	  skip=$$(awk '/^Test/ { print $$1 }' tests/integration/testdata/not-remote.txt | paste -sd'|'); \
+	  $(WITH_BINARY) MOBULA_TEST_REMOTE=$$network $(GO_TEST) -tags remote -short -skip "^($$skip)$$" ./tests/integration; \
+	done
+
+.PHONY: remote-test-typescript
+remote-test-typescript: python typescript go-actors cutproxy ## Do the same for TypeScript. test/remote-suite.ts lists the tests that are left out.
+	@cd clients/typescript && node_modules/.bin/tsc --noCheck && for network in plain cut; do \
+	  $(NODE_TEST) $(NODE_OFFLINE) node build/test/remote-suite.js $$network; \
+	done
+
+.PHONY: kubernetes-test
+kubernetes-test: override IMAGE := mobula:dev
+kubernetes-test: image ## Run the image on a real Kubernetes with KubeRay, in namespaces of its own. It needs root and micromamba.
+	@cd tests/kubernetes && ../../.venv/bin/python -m harness run ../../.venv/bin/python $(PYTEST)
+
+.PHONY: slurm-test
+slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with two nodes, in namespaces of its own. It needs root and Debian.
+	@tests/slurm/cluster.sh .venv/bin/python $(PYTEST) -c clients/python/pyproject.toml tests/slurm
+
+.PHONY: deploy-test
+deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd units and the Prometheus rules with those systems' tools. It needs Debian.
+	@$(GO_TEST) ./tests/deploy -tools "$(CURDIR)/.bin/deploy"
+
+.PHONY: gvisor-test
+gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.
+	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m slow tests/test_gvisor.py
+
+conda-suite-%: python typescript ## Run the Python tests on a Python from conda-forge. % is its version, such as 3.14.
+	@$(FAST_LINK) tools/conda-test.sh suite $* $(PYTEST) $(PARALLEL) $(CORE_ONLY)
+
+.PHONY: pure-python-test
+pure-python-test: python typescript ## Run the Python tests without the C extension.
+	@$(call pytest-in,.venv,$(NODE_OFFLINE) MOBULA_PURE_PYTHON=1) $(PARALLEL) $(SHORT_CORE)
+
+.PHONY: sanitizer-test
+sanitizer-test: python ## Run the tests of the C extension under AddressSanitizer. It needs gcc.
+	@$(WITH_BINARY) tools/sanitizer-test.sh $(PYTEST) $(PARALLEL) -m 'not slow and not check' \
+	  $(patsubst %,tests/test_%.py,fast fast_scalars msgpack wire session deferred_output batching actor_calls) \
+	  $(patsubst %,tests/conformance/test_%.py,tasks actors refs get_wait generators)
+
+.PHONY: dependencies-test
+dependencies-test: python ## Test the wheel with the lowest and the newest allowed version of every dependency.
+	@$(call pytest-in,.venv) -m slow tests/installed
+
+.PHONY: python-long
+python-long: python typescript ## Run the long tests of the Python client.
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,ray_clients test_gvisor.py test_random_programs.py)
+
+.PHONY: soak-test
+soak-test: python ## Check what thousands of rounds of mixed work leave behind.
+	@$(call pytest-in,.venv,MOBULA_SOAK=2000) tests/test_soak.py
+
+.PHONY: hypothesis-test
+hypothesis-test: python ## Run the property tests of the Python client with new random examples.
+	@$(call pytest-in,.venv) $(PARALLEL) -m hypothesis --hypothesis-profile=random $(CORE_ONLY)
+
+libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the long tests of a library. % is data, train, tune, serve, rl or bridge.
+	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/$*
+
+.PHONY: third-party-test
+third-party-test: python ## Run packages from PyPI that are written for Ray.
+	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=1) tests/test_third_party.py
+
+.PHONY: third-party-torch-test
+third-party-torch-test: python ## Run three such packages that need torch.
+	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=all) tests/test_third_party.py -k 'transformers or ultralytics or neuralforecast'
+
+.PHONY: ray-clients-test
+ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
+	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m slow tests/ray_clients
+
+ray-conformance-%: $(RAY_NEEDS) ## Run half of the conformance suite on real Ray. % is 1 or 2.
+	@CONFORMANCE_BACKEND=ray $(PYTHON_WITH_RAY) $(PYTEST) -c /dev/null --rootdir clients/python --timeout 300 \
+	  $(or $(shell ls clients/python/tests/conformance/test_*.py | awk 'NR % 2 + 1 == "$*"'),$(error there is no target $@))
+
+.PHONY: typescript-long
+typescript-long: python typescript ## Install the npm package from a git URL, and beside other versions of its dependencies.
+	@$(NODE_TEST) npm --prefix clients/typescript run --silent test-slow
+
+.PHONY: dashboard-long
+dashboard-long: python $(WEB)/node_modules/.built ## Test the dashboard after a million tasks.
+	@$(NODE_TEST) $(NODE_OFFLINE) npm --prefix $(WEB) run --silent test-slow
+
+.PHONY: release-test
+release-test: release .venv/dependencies ## Build a release, inspect its packages, and install those for this machine outside the checkout.
+	@cd tools/release && ../../.venv/bin/python $(PYTEST) -rs -p no:asyncio
+
+# With -trimpath, these builds share their compiled packages with a release.
+.PHONY: cross-build
+cross-build: ## Build all Go packages for linux/arm64 and for macOS.
+	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 $(FAST_GO) go build -trimpath ./...
+	@GOOS=darwin CGO_ENABLED=0 $(FAST_GO) go build -trimpath ./...

@@ -1,0 +1,142 @@
+##@ Suites of `make test` and `make check`
+
+# The Go packages to test, as in `make unit PKG=./nodemanager/...`.
+PKG ?= ./...
+# How many processes run the Python tests. Many tests wait, so it is one more than the number of cores.
+TEST_JOBS ?= $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 8 ? cores + 1 : 8)))
+# The commit whose nodes run beside the current ones in CI.
+PREVIOUS := 70f1692
+
+# Every suite writes a JUnit report into this directory, if it is set. tools/stages reads the skips and the times from the reports.
+MOBULA_TEST_REPORTS ?=
+REPORT = $(if $(MOBULA_TEST_REPORTS),"$$(mktemp "$$MOBULA_TEST_REPORTS/$@.XXXXXX")",/dev/null)
+
+# The tests must not join the user's nodes, and the user's programs must not find the nodes of tests.
+ALONE = MOBULA_ADDRESS= RAY_ADDRESS= XDG_STATE_HOME="$(CURDIR)/.bin/state"
+WITH_BINARY = MOBULA_BINARY="$(CURDIR)/bin/mobula"
+# Programs that the tests build link twice as fast without debug information.
+FAST_LINK = GOFLAGS="$(GOFLAGS) -ldflags=-w"
+# Several suites run at the same time, so each line of their output starts with the name of its suite: `COMMAND $(call label,NAME)`.
+label = 2>&1 | while IFS= read -r line || [[ -n $$line ]]; do printf '%-10s | %s\n' '$(1)' "$$line"; done
+
+PYTEST = -m pytest -q $(if $(MOBULA_TEST_REPORTS),--junitxml=$(REPORT))
+PARALLEL = -n $(TEST_JOBS) --dist loadfile
+# pytest-in runs the tests of the Python client in the environment $(1), with the variables $(2).
+pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) $(2) ../../$(1)/bin/python $(PYTEST)
+CORE_ONLY := --ignore tests/libraries --ignore tests/installed
+SHORT_CORE := -m 'not slow and not check' $(CORE_ONLY)
+
+NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" JUNIT_REPORT=$(REPORT)
+
+# The tests themselves run with the usual garbage collector, and use bin/mobula instead of linking their own. Without the GORACE option,
+# every process that has the race detector sleeps for a second when it exits. The packages that only drive other processes compile a third
+# faster without inlining and debug information.
+GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(FAST_LINK) \
+  gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --junitfile $(REPORT) -- \
+  -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
+GO_TEST_NEEDS := python typescript .bin/gotestsum.built
+go-test tools-test race-test types-test stress: GO_BUILD = go build
+# The property tests draw the same examples in every run. Only `make slow` looks for new ones.
+unit go-test tools-test race-test: export RAPID_SEED ?= 1
+
+# The Go tests of everything but the runtime and the clients: the generator, the command line, the libraries, the examples, the benchmark, the
+# docs and the import rules. `make check` runs them.
+NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|deploy|docs|importrules|manyjobs|newuser|serving))(/|$$)
+# Tests that spend their time in the compiler or in other processes. Only `make slow` runs them under the race detector.
+NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newuser|servers))(/|$$)
+# The packages of PKG, the slowest first. They wait much of the time, and the others then fill both cores until the end.
+SLOWEST := /(tests/(integration|servers|languages|newuser)|cmd/mobula|cmd/mobula-gen|go/mobula|replica|telemetry|nodemanager/(service|workerpool))$$
+PACKAGES = go list $(PKG) | awk '$$0 ~ "$(SLOWEST)" { print; next } { rest = rest $$0 "\n" } END { printf "%s", rest }'
+
+.PHONY: unit
+unit: ## Run the short Go tests of PKG. It installs nothing.
+	@echo "==> go test -short"
+	@$(ALONE) go test -short -timeout 5m $(PKG)
+
+.PHONY: stress
+stress: python typescript $(if $(findstring tests/libraries,$(TEST)),.venv-libraries/built) ## Repeat a test under CPU load: TEST=PATH [RUN=PATTERN] [COUNT=20].
+	@$(ALONE) $(NODE_OFFLINE) tools/stress.sh "$${TEST:-}" "$${RUN:-}" "$${COUNT:-20}"
+
+.PHONY: go-test
+go-test: $(GO_TEST_NEEDS) ## Run the short Go tests of the runtime and the Go client, including those that call Python and TypeScript.
+	@echo "==> go test -short"
+	@$(GO_TEST) -short -skip TestTheDeclaredTypeArrives $$($(PACKAGES) | grep -vE '$(NOT_RUNTIME)') $(call label,go)
+
+.PHONY: tools-test
+tools-test: $(GO_TEST_NEEDS) ## Run the short Go tests of the generator, the docs, a new user's module, the benchmark and the import rules.
+	@echo "==> go test -short: tools and docs"
+	@$(GO_TEST) -short -p 2 $$($(PACKAGES) | grep -E '$(NOT_RUNTIME)' | grep -E '$(NO_RACE)')
+
+.PHONY: race-test
+race-test: $(GO_TEST_NEEDS) ## Run the short Go tests of the runtime, the Go client, the commands and the libraries under the race detector.
+	@echo "==> go test -race -short"
+	@$(GO_TEST) -race -short -p 2 $$($(PACKAGES) | grep -vE '$(NO_RACE)')
+
+.PHONY: types-test
+types-test: $(GO_TEST_NEEDS) ## Send random types and values between every pair of languages, by every route.
+	@echo "==> go test: declared types"
+	@$(GO_TEST) -run TestTheDeclaredTypeArrives ./tests/languages
+
+.PHONY: python-test
+python-test: python typescript ## Run the tests of the Python client.
+	@echo "==> pytest: $$(.venv/bin/python --version)"
+	@$(call pytest-in,.venv,$(NODE_OFFLINE)) $(PARALLEL) --no-loadscope-reorder $(SHORT_CORE) $(call label,python)
+
+# The tests of the TypeScript client call this Go program.
+.PHONY: go-actors
+go-actors: build
+	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
+stress: $(if $(findstring clients/typescript,$(TEST)),go-actors)
+
+.PHONY: typescript-test
+typescript-test: python typescript go-actors ## Run the tests of the TypeScript client, against a node with Python and Go workers.
+	@echo "==> node --test: $$(node --version)"
+	@$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test $(call label,typescript)
+
+.PHONY: package-test
+package-test: python typescript ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
+	@$(call pytest-in,.venv) $(PARALLEL) -m check $(CORE_ONLY)
+	@cd tools/release && ../../.venv/bin/python $(PYTEST) -p no:asyncio test_build.py
+
+.PHONY: npm-test
+npm-test: python typescript go-actors ## Build and install the npm packages, and test the generator and the docs of TypeScript.
+	@$(NODE_TEST) env -u MOBULA_BINARY npm --prefix clients/typescript run --silent test-package
+
+.PHONY: install-test
+install-test: python ## Run the conformance suite against the wheel in a plain environment, and a program for each extra.
+	@$(call pytest-in,.venv) tests/installed
+
+.PHONY: conda-test
+conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
+	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/test_first_program.py tests/test_lazy_annotations.py tests/test_zygote.py
+
+.PHONY: libraries-test
+libraries-test: python .venv-libraries/built .bin/minio.built ## Run the tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.
+	@$(call pytest-in,.venv-libraries) $(PARALLEL) tests/libraries
+
+.PHONY: dashboard-test
+dashboard-test: python $(WEB)/node_modules/.built ## Test the dashboard in a browser against real nodes. It needs chromium on PATH.
+	@$(NODE_TEST) $(NODE_OFFLINE) npm --prefix $(WEB) run --silent test
+
+# The Python whose Ray the tests use. By default, Ray is installed into an environment of its own.
+RAY_PYTHON ?=
+RAY_NEEDS := $(if $(RAY_PYTHON),,.venv-ray-tests/dependencies)
+PYTHON_WITH_RAY := "$(or $(RAY_PYTHON),$(CURDIR)/.venv-ray-tests/bin/python)"
+
+.PHONY: ray-smoke-test
+ray-smoke-test: python .venv-libraries/built $(RAY_NEEDS) ## Run one case each of Ray's own libraries and of Ray's job client.
+	@$(call pytest-in,.venv-libraries,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -n 2 -m slow \
+	  'tests/libraries/bridge/test_bridge_releases.py::test_library_works[$(basename $(RAY_VERSION))-processing]' \
+	  tests/ray_clients/test_ray_jobs.py::test_the_client_submits_follows_stops_lists_and_deletes
+
+# upgrade-from runs tests with the mobula program of the commit $(1) as the earlier version.
+upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(1)") -m slow
+
+.PHONY: upgrade-smoke-test
+upgrade-smoke-test: python ## Run random programs on one cluster with nodes of the previous version. It needs the git history.
+	@if [[ $$(git rev-parse --is-shallow-repository) == true ]]; then tools/skip.sh upgrade "the clone is shallow"; exit; fi; \
+	$(call upgrade-from,$(PREVIOUS)) 'tests/test_random_programs.py::test_nodes_of_two_versions_work_together[a+home]'
+
+.PHONY: stages-test
+stages-test: .venv/dependencies .bin/gotestsum.built ## Test the runner of the stages, and the scripts that make uses.
+	@cd tools/stages && ../../.venv/bin/python $(PYTEST) -p no:asyncio

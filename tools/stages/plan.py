@@ -1,0 +1,51 @@
+"""Reads the stages from .ci/stages.toml."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+
+class Queue(enum.StrEnum):
+    """The stages of one queue run one after another."""
+
+    SETUP = "setup"
+    SUITES = "suites"
+    BACKGROUND = "background"
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """One call of make, with a time limit."""
+
+    name: str
+    minutes: float
+    queue: Queue
+    arguments: tuple[str, ...]
+
+
+def _stage(name: str, minutes: float, queue: str = Queue.SUITES, make: str = "") -> Stage:
+    return Stage(name, minutes, Queue(queue), tuple(shlex.split(make or name)))
+
+
+def select(file: Path, names: Sequence[str]) -> list[Stage]:
+    """Returns the named stages and those of the named groups, or all stages if there is no name.
+
+    Raises:
+        LookupError: A name is unknown.
+    """
+    plan = tomllib.loads(file.read_text())
+    stages = {name: _stage(name, **settings) for table in plan["stages"].values() for name, settings in table.items()}
+    chosen: list[str] = []
+    for name in names or stages:
+        if name in plan["groups"]:
+            chosen += [stage for table in plan["groups"][name] for stage in plan["stages"][table]]
+        elif name in stages:
+            chosen.append(name)
+        else:
+            raise LookupError(f"there is no stage or group {name!r}: `.ci/run --list` names the stages")
+    return [stages[name] for name in dict.fromkeys(chosen)]

@@ -1,0 +1,73 @@
+"""Reads the JUnit reports of pytest, gotestsum and Node.js, and the list of allowed skips."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Literal
+from xml.etree import ElementTree
+
+_COMMON_PREFIX = re.compile(r"^(github\.com/mobula-dev/mobula/|::)")
+_GO_PROGRESS = re.compile(r"^\s*(=== [A-Z]+ |--- SKIP: ).*$", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """The outcome of one test. The message says why it failed or was skipped."""
+
+    name: str
+    outcome: Literal["passed", "failed", "skipped"]
+    seconds: float = 0.0
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class AllowedSkip:
+    """An entry of .ci/allowed-skips.toml, which describes the fields."""
+
+    tests: Sequence[str]
+    reasons: Sequence[str]
+    stages: Sequence[str] = ("*",)
+
+    def covers(self, stage: str, case: Case) -> bool:
+        """Reports whether that stage may skip the test for the reason that the test gave."""
+        return (
+            any(fnmatchcase(stage, pattern) for pattern in self.stages)
+            and any(fnmatchcase(case.name, pattern) for pattern in self.tests)
+            and any(reason in case.message for reason in self.reasons)
+        )
+
+
+def allowed_skips(file: Path) -> list[AllowedSkip]:
+    """Returns the entries of the list."""
+    entries = tomllib.loads(file.read_text())["skip"]
+    for entry in entries:
+        # A string would be taken as a list of letters, which allows almost every skip.
+        if not all(isinstance(value, list) for value in entry.values()):
+            raise ValueError(f"{file}: every value must be a list: {entry}")
+    return [AllowedSkip(**entry) for entry in entries]
+
+
+def read(directory: Path) -> list[Case]:
+    """Returns the tests of all reports in a directory. An unreadable report counts as a failed test, because it could hide skips."""
+    cases: list[Case] = []
+    for file in sorted(directory.iterdir()):
+        try:
+            cases += map(_case, ElementTree.parse(file).iter("testcase"))
+        except ElementTree.ParseError as error:
+            cases.append(Case(f"the report {file.name}", "failed", message=f"it is incomplete: {error}"))
+    return cases
+
+
+def _case(element: ElementTree.Element) -> Case:
+    name = _COMMON_PREFIX.sub("", f"{element.get('classname', '')}::{element.get('name')}")
+    seconds = float(element.get("time") or 0)
+    for remark in element:
+        message = _GO_PROGRESS.sub("", f"{remark.get('message', '')}\n{remark.text or ''}")
+        if remark.tag in ("failure", "error", "skipped"):
+            return Case(name, "skipped" if remark.tag == "skipped" else "failed", seconds, " ".join(message.split()))
+    return Case(name, "passed", seconds)

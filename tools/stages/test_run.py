@@ -1,0 +1,162 @@
+"""The runner, on small projects with a real make, pytest, Go and Node.js."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import plan
+import psutil
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+RUN = [sys.executable, ROOT / "tools/stages/run.py"]
+REPORT = '"$$MOBULA_TEST_REPORTS/report"'
+SKIPPERS = {
+    "a Python test": (
+        {"test_it.py": "import pytest\ndef test_tensor(): pytest.skip('no torch')"},
+        f"{sys.executable} -m pytest --disable-plugin-autoload --junitxml={REPORT}",
+    ),
+    "a Python module": (
+        {"test_tensor.py": "import pytest\npytest.importorskip('absent', reason='no torch')", "test_it.py": "def test_it(): pass"},
+        f"{sys.executable} -m pytest --disable-plugin-autoload --junitxml={REPORT}",
+    ),
+    "Go": (
+        {"go.mod": "module it", "it_test.go": 'package it\nimport "testing"\nfunc Test_tensor(t *testing.T) { t.Skip("no torch") }'},
+        f"gotestsum --junitfile {REPORT} -- -vet=off .",
+    ),
+    "Node.js": (
+        {"it.js": "require('node:test')('tensor', { skip: 'no torch' }, () => {})"},
+        f"node --test --test-reporter=junit --test-reporter-destination={REPORT} it.js",
+    ),
+    "a script": ({}, f"{ROOT}/tools/skip.sh tensor 'no torch'"),
+}
+
+
+@pytest.fixture(autouse=True)
+def _project(tmp_path, monkeypatch):
+    (tmp_path / "project/.ci").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "project")
+    Path(".ci/allowed-skips.toml").write_text("skip = []")
+
+
+def define(recipes, **settings):
+    Path("Makefile").write_text("".join(f"{name}:\n\t@{recipe}\n" for name, recipe in recipes.items()))
+    stages = "".join(f"{name} = {{ {settings.get(name, 'minutes = 2')} }}\n" for name in recipes)
+    Path(".ci/stages.toml").write_text(f'[groups]\nci = ["all"]\n[stages.all]\n{stages}')
+
+
+def verdicts(output):
+    return dict(re.findall(r"^(\w+) +([a-z ]+?) +\d+:\d\d +\d+:\d\d", output, re.MULTILINE))
+
+
+def run(*arguments, command=RUN):
+    done = subprocess.run([*command, *arguments], stdout=subprocess.PIPE, text=True, timeout=240)
+    print(done.stdout)
+    found = verdicts(done.stdout)
+    assert done.returncode == (0 if found.pop("all") == "passed" else 1)
+    assert (done.returncode == 0) == (set(found.values()) == {"passed"})
+    return found
+
+
+def test_the_stages_after_a_failure_still_run():
+    define({"first": "false", "second": "touch ran"})
+    assert run() == {"first": "failed", "second": "passed"}
+    assert Path("ran").exists()
+
+
+def test_one_stage_can_be_chosen():
+    define({"first": "false", "second": "true"})
+    assert run("second") == {"second": "passed"}
+
+
+def test_an_unknown_stage_is_refused_before_anything_runs():
+    define({"first": "touch ran"})
+    done = subprocess.run([*RUN, "first", "frist"], capture_output=True, text=True)
+    assert done.returncode == 2 and "no stage or group 'frist'" in done.stderr
+    assert not Path("ran").exists()
+
+
+def test_a_stage_is_stopped_with_its_children_at_its_time_limit():
+    define({"hangs": "sleep 600 & wait", "later": "true"}, hangs="minutes = 0.02")
+    assert run() == {"hangs": "timed out", "later": "passed"}
+    assert not [p for p in psutil.process_iter(["name", "cwd"]) if p.info == {"name": "sleep", "cwd": os.getcwd()}]
+
+
+def test_a_signal_stops_the_run_and_leaves_a_table():
+    os.mkfifo("started")
+    define({"hangs": f"""{sys.executable} -c 'import time; open("started", "w").close(); time.sleep(600)'""", "later": "true"})
+    with subprocess.Popen(RUN, stdout=subprocess.PIPE, text=True) as runner:
+        Path("started").read_text()
+        runner.send_signal(signal.SIGTERM)
+        assert verdicts(runner.communicate(timeout=120)[0]) == {"hangs": "interrupted", "later": "not run", "all": "failed"}
+
+
+def test_the_background_runs_beside_the_suites_with_a_lower_priority():
+    recipes = {"setup": "mkfifo pipe", "suite": "cat pipe >niceness", "lint": "nice >pipe"}
+    define(recipes, setup='minutes = 1, queue = "setup"', lint='minutes = 1, queue = "background"')
+    assert run() == dict.fromkeys(recipes, "passed")
+    assert int(Path("niceness").read_text()) == min(os.nice(0) + 15, 19)
+
+
+@pytest.mark.parametrize(("files", "recipe"), SKIPPERS.values(), ids=SKIPPERS)
+def test_a_skip_fails_ci_until_it_is_listed(files, recipe):
+    for name, text in files.items():
+        Path(name).write_text(text)
+    define({"suite": recipe})
+    assert run("--strict-skips") == {"suite": "unlisted skips"}
+    Path(".ci/allowed-skips.toml").write_text('[[skip]]\ntests = ["*tensor"]\nreasons = ["no torch"]')
+    assert run("--strict-skips") == {"suite": "passed"}
+
+
+@pytest.mark.parametrize("wrong", ["stages", "tests", "reasons"])
+def test_an_entry_allows_only_its_own_stage_test_and_reason(wrong):
+    define({"suite": SKIPPERS["a script"][1]})
+    entry = {"stages": "suite", "tests": "*tensor", "reasons": "no torch", wrong: "another"}
+    Path(".ci/allowed-skips.toml").write_text("[[skip]]\n" + "".join(f'{key} = ["{value}"]\n' for key, value in entry.items()))
+    assert run("--strict-skips") == {"suite": "unlisted skips"}
+    assert run() == {"suite": "passed"}
+
+
+@pytest.mark.parametrize("report", ["", '<testcase name="it"><failure/></testcase>'], ids=["empty", "with a failure"])
+def test_a_bad_report_fails_a_stage_that_exits_with_zero(report):
+    define({"suite": f"echo '{report}' >{REPORT}"})
+    assert run() == {"suite": "failed"}
+
+
+def test_ci_runs_in_a_clean_copy_with_the_uncommitted_changes(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    shutil.copytree(ROOT / "tools/stages", "tools/stages", ignore=shutil.ignore_patterns(".*", "__*"))
+    for script in (".ci/run", "tools/copy-sources.sh"):
+        shutil.copy(ROOT / script, script)
+    prepare = """echo ignored >.gitignore; touch deleted; git init -q -b main; git add .
+        git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q -m first; rm deleted; touch new ignored"""
+    subprocess.run(["bash", "-ec", prepare], check=True)
+    define({"looks": "test -e new -a ! -e deleted -a ! -e ignored -a ! -e left && git log main && touch left", "skips": SKIPPERS["a script"][1]})
+    assert run(command=[".ci/run"]) == {"looks": "passed", "skips": "unlisted skips"}
+    assert run("looks", command=[".ci/run"]) == {"looks": "passed"}
+    assert not Path("left").exists()
+
+
+def test_a_tool_is_installed_once_for_each_pin_and_again_after_a_failure(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+    def install(pin, source):
+        Path("source").write_text(source)
+        done = subprocess.run([ROOT / "tools/cached.sh", "tool", pin, 'grep -v broken source >"$PREFIX/tool"'])
+        return None if done.returncode else Path(".bin/tool").read_text().strip()
+
+    assert [install("1", "broken"), install("1", "a"), install("2", "b"), install("1", "c")] == [None, "a", "b", "a"]
+
+
+def test_the_projects_stages_cover_every_suite_of_the_makefile():
+    stages = plan.select(ROOT / ".ci/stages.toml", ["ci", "slow"])
+    text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
+    suites = set(re.findall(r"^([a-z%-]+):.*## ", text, re.MULTILINE))
+    without_stage = {suite for suite in suites if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)}
+    assert without_stage == {"go-test", "python-test", "typescript-test", "remote-test", "unit", "stress"}
+    assert ("test",) in [stage.arguments for stage in stages]
+    assert max(stage.minutes for stage in plan.select(ROOT / ".ci/stages.toml", ["slow"])) <= 20
