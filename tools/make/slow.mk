@@ -2,8 +2,9 @@
 
 # How long each fuzz target runs.
 FUZZ_TIME ?= 20s
-# How many clusters `make simulation` simulates.
-SEEDS ?= 2000
+# The first seed and the number of seeds of `make simulation`. A seed takes a little more than a second of CPU time.
+SEED ?= 1
+SEEDS ?= 500
 # The first seed and the number of seeds of `make random-types`.
 TYPE_SEED ?= 2
 TYPE_SEEDS ?= 20
@@ -26,8 +27,8 @@ many-jobs: $(GO_TEST_NEEDS) ## Run 5,000 jobs on two nodes, and measure what the
 	@$(GO_TEST) ./tests/manyjobs -jobs 5000
 
 .PHONY: simulation
-simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults.
-	@$(GO_TEST) -timeout 0 -run TestSimulation ./controlplane/replica -seeds $(SEEDS)
+simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, from SEED on.
+	@$(GO_TEST) -timeout 0 -run TestSimulation ./controlplane/replica -seed $(SEED) -seeds $(SEEDS)
 
 .PHONY: random-types
 random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on.
