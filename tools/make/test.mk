@@ -104,7 +104,7 @@ npm-test: python typescript go-actors ## Build and install the npm packages, and
 
 .PHONY: install-test
 install-test: python ## Run the conformance suite against the wheel in a plain environment, and a program for each extra.
-	@$(call pytest-in,.venv) tests/installed
+	@$(call pytest-in,.venv) -n 2 --dist loadfile tests/installed
 
 .PHONY: conda-test
 conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.

@@ -10,6 +10,7 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 import venv
 from pathlib import Path
 
@@ -18,6 +19,7 @@ import pytest
 import mobula
 
 PROGRAMS = sorted((Path(__file__).parent / "third_party").glob("*.py"))
+DEPENDENCIES = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())["project"]["dependencies"]
 WANTED = os.environ.get("MOBULA_THIRD_PARTY", "")
 INSTALL_S = 1800
 RUN_S = 300
@@ -51,7 +53,7 @@ def environment(program: Path, tmp_path: Path) -> Path:
     made = home / "made"
     if not made.exists():
         venv.create(home, clear=True)
-        install(python, ["cloudpickle>=3.0", "protobuf>=6.33.6,<8", "pip", *requirements(program, "requires")])
+        install(python, [*DEPENDENCIES, "pip", *requirements(program, "requires")])
         install(python, requirements(program, "requires without dependencies"), "--no-deps")
         packages = home / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
         assert not (packages / "ray").exists(), "one of the packages brings Ray"
