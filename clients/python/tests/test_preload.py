@@ -84,13 +84,13 @@ def loaded(name): return mobula.get(Actor.remote().loaded.remote(name))
 
 def test_new_workers_have_the_driver_s_numpy_loaded(site: Path) -> None:
     pytest.importorskip("numpy")
-    done = run(f"import numpy\n{ACTORS}\nfrom tests.eventually import eventually\neventually(lambda: loaded('numpy'))", site, None)
+    done = run(f"import numpy\n{ACTORS}\nfrom tests.support.eventually import eventually\neventually(lambda: loaded('numpy'))", site, None)
     assert done.returncode == 0, done.stderr
 
 
 def test_new_workers_have_what_is_safe_and_not_what_starts_a_thread(site: Path) -> None:
     done = run(
-        f"{ACTORS}\nfrom tests.eventually import eventually\neventually(lambda: loaded('good'))\nassert not loaded('starts_a_thread')",
+        f"{ACTORS}\nfrom tests.support.eventually import eventually\neventually(lambda: loaded('good'))\nassert not loaded('starts_a_thread')",
         site,
         "starts_a_thread,good",
     )
@@ -102,7 +102,7 @@ def test_a_package_that_ends_the_process_at_import_harms_nobody(site: Path) -> N
     done = run(
         f"""{ACTORS}
 import os
-from tests.eventually import eventually
+from tests.support.eventually import eventually
 assert not loaded("good")
 def tried(): return not loaded("good") and os.path.exists({str(site / "dies.py.tried")!r})
 eventually(tried)

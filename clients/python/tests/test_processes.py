@@ -16,7 +16,7 @@ def test_the_driver_is_told_once_for_each_demand_that_no_node_can_meet() -> None
     done = run(
         """
 import io, sys, mobula
-from tests.eventually import eventually
+from tests.support.eventually import eventually
 sys.stderr = told = io.StringIO()
 mobula.init(num_cpus=1, log_to_driver=False)
 @mobula.remote
@@ -52,7 +52,7 @@ def turn(name):
     return pid
 pids = [turn(str(i)) for i in range(7)]
 assert turn("6") == pids[6] and turn("5") == pids[5] and turn("6") == pids[6]
-from tests.eventually import eventually
+from tests.support.eventually import eventually
 eventually(lambda: sum(os.path.exists(f"/proc/{pid}") for pid in pids) <= 4)
 """
     )
