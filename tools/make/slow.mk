@@ -117,7 +117,11 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,ray_clients test_gvisor.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,ray_clients test_gvisor.py test_node_limits.py test_random_programs.py)
+
+.PHONY: limits-test
+limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
+	@$(call pytest-in,.venv) -m slow tests/test_node_limits.py
 
 .PHONY: soak-test
 soak-test: python ## Check what thousands of rounds of mixed work leave behind.
