@@ -388,7 +388,7 @@ class Credit(_message.Message):
     count: int
     item_bytes: int
     overflowing: bool
-    def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: _Optional[bool] = ...) -> None: ...
+    def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Vacancy(_message.Message):
     __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall")
@@ -464,7 +464,7 @@ class Result(_message.Message):
     value: bytes
     size: int
     overflowing: bool
-    def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: _Optional[bool] = ...) -> None: ...
+    def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Notice(_message.Message):
     __slots__ = ("kind", "pid", "source", "lines")
