@@ -152,7 +152,7 @@ def test_without_a_binary_the_error_says_what_to_do(monkeypatch, tmp_path):
     monkeypatch.delenv("MOBULA_BINARY", raising=False)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys.modules[find_binary.__module__], "__file__", str(tmp_path / "_program" / "x.py"))
-    with pytest.raises(StartError, match="install the package"):
+    with pytest.raises(StartError, match=r"run `pip install \./clients/python` in a clone"):
         find_binary()
     (tmp_path / "mobula").write_text("#!python\n")  # the console script of this package, which would run itself
     (tmp_path / "mobula").chmod(0o700)
