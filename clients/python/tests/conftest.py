@@ -23,6 +23,19 @@ _LONGEST = (
     "test_tracing", "test_detached_values", "test_interactive_interrupts", "test_interactive_programs", "test_fast", "test_dropin",
 )  # fmt: skip
 _WARM = {"asyncio", "joblib", "mobula.util.collective", "mobula.util.state", "numpy"}
+_WARM_IN_LIBRARIES = {
+    "data": ("mobula.data", "pandas", "pyarrow.parquet"),
+    "rl": ("gymnasium", "mobula.rl", "mobula.tune"),
+    "serve": ("mobula.serve", "mobula.serve._requests"),
+    "train": ("mobula.train", "mobula.tune"),
+    "tune": ("mobula.tune",),
+    "httpx": ("httpx",),
+    "lightgbm": ("lightgbm",),
+    "requests": ("requests",),
+    "torch": ("torch", "torch._dynamo"),
+    "xgboost": ("xgboost",),
+}
+"""The modules that the zygote imports for the tests in a library's folder, and for a test module that imports a package."""
 
 # A shell ignores it for what it starts in the background, and so would the programs that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -120,19 +133,24 @@ def _alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
     """Makes workers cheap to start, although each of them may import the test module.
 
-    They get a substitute for pytest, and the zygote imports those of _WARM that the test module uses. Preloading is off, because this process
-    has imported the packages of all test modules, and most programs of tests exit before it is finished. The tests of the libraries and of
-    programs from PyPI preload as usual.
+    They get a substitute for pytest, and the zygote imports what the test module uses. Preloading is off for the jobs of this process, which
+    has imported the packages of all test modules. It is also off for the programs that tests start, because most of them exit before it is
+    finished. The programs of the libraries' tests and those from PyPI preload as usual.
     """
     with pytest.MonkeyPatch.context() as patch:
         if os.environ.get("CONFORMANCE_BACKEND", "mobula") == "mobula":
-            patch.syspath_prepend(_TESTS / "in_workers")
-            if not request.path.is_relative_to(_TESTS / "libraries") and request.path.name != "test_third_party.py":
-                from mobula._worker import preload
+            from mobula._worker import preload
 
-                used = {value.__name__ for value in vars(request.module).values() if isinstance(value, ModuleType)}
+            patch.syspath_prepend(_TESTS / "in_workers")
+            used = {value.__name__ for value in vars(request.module).values() if isinstance(value, ModuleType)}
+            warm, variables = used & _WARM, {}
+            if request.path.is_relative_to(_TESTS / "libraries"):
+                warm.update(*(_WARM_IN_LIBRARIES.get(name, ()) for name in (request.path.parent.name, *used)))
+                variables = preload._QUIET
+                patch.setattr(preload, "used", lambda: "")
+            elif request.path.name != "test_third_party.py":
                 patch.setenv(preload.VARIABLE, "")
-                patch.setattr(preload, "for_libraries", lambda: {preload.WARM_VARIABLE: ",".join(sorted(used & _WARM))})
+            patch.setattr(preload, "for_libraries", lambda: {**variables, preload.WARM_VARIABLE: ",".join(sorted(warm))})
         yield
 
 
