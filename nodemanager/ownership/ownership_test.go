@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/rapidfuzz"
 )
 
 // oid makes an object id of a number.
@@ -229,7 +230,7 @@ func TestDirectoryAgreesWithOracle(t *testing.T) {
 	rapid.Check(t, agree)
 }
 
-func FuzzDirectoryAgreesWithOracle(f *testing.F) { f.Fuzz(rapid.MakeFuzz(agree)) }
+func FuzzDirectoryAgreesWithOracle(f *testing.F) { rapidfuzz.Run(f, agree) }
 
 // agree drives directory and oracle through the same random history and compares what lives and who is told.
 func agree(t *rapid.T) {

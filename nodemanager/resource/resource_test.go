@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/mobula-dev/mobula/tests/framework/rapidfuzz"
 )
 
 func TestUnitsRefusesInvalidQuantities(t *testing.T) {
@@ -350,10 +352,7 @@ func TestLedgerBalances(t *testing.T) {
 	rapid.Check(t, ledgerMachine)
 }
 
-func FuzzLedgerBalances(f *testing.F) {
-	f.Add([]byte("take, lend, take, reclaim, give"))
-	f.Fuzz(rapid.MakeFuzz(ledgerMachine))
-}
+func FuzzLedgerBalances(f *testing.F) { rapidfuzz.Run(f, ledgerMachine) }
 
 func BenchmarkAcquireRelease(b *testing.B) {
 	set := NewSet()

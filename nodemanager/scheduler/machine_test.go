@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/tests/framework/rapidfuzz"
 )
 
 // machine makes random events, as a caller and its workers could, and tells the oracle of each.
@@ -539,8 +540,4 @@ func TestSchedulerAgreesWithOracle(t *testing.T) {
 	}
 }
 
-func FuzzSchedulerAgreesWithOracle(f *testing.F) {
-	f.Add([]byte{})
-	f.Add([]byte("a seed that is long enough to make some events happen in the machine of tasks, lanes and workers"))
-	f.Fuzz(rapid.MakeFuzz(schedulerMachine))
-}
+func FuzzSchedulerAgreesWithOracle(f *testing.F) { rapidfuzz.Run(f, schedulerMachine) }

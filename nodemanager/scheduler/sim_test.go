@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/tests/framework/rapidfuzz"
 )
 
 const (
@@ -432,8 +433,4 @@ func TestEveryTaskFinishesWhateverDies(t *testing.T) {
 	rapid.Check(t, simulation)
 }
 
-func FuzzEveryTaskFinishesWhateverDies(f *testing.F) {
-	f.Add([]byte("12345678"))
-	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
-	f.Fuzz(rapid.MakeFuzz(simulation))
-}
+func FuzzEveryTaskFinishesWhateverDies(f *testing.F) { rapidfuzz.Run(f, simulation) }
