@@ -94,9 +94,10 @@ def main() -> int:
         return 0
 
     runner = Runner(options.output.resolve(), reports.allowed_skips(Path(".ci/allowed-skips.toml")), options.strict_skips)
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup keeps working.
-            signal.signal(number, lambda *_: runner.stop.set())
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+        # A signal that is ignored, as under nohup, gets a handler too. Otherwise the tests would inherit that it is ignored.
+        ignored = signal.getsignal(number) == signal.SIG_IGN
+        signal.signal(number, (lambda *_: None) if ignored else (lambda *_: runner.stop.set()))
     start = time.monotonic()
     results = runner.run(stages)
     _say("\n".join(line.rstrip() for line in summary.lines(results, time.monotonic() - start)))

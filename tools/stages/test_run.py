@@ -95,6 +95,11 @@ def test_a_signal_stops_the_run_and_leaves_a_table():
         assert verdicts(runner.communicate(timeout=120)[0]) == {"hangs": "interrupted", "later": "not run", "all": "failed"}
 
 
+def test_a_stage_does_not_inherit_an_ignored_signal():
+    define({"suite": f"{sys.executable} -c 'import signal; assert signal.getsignal(signal.SIGHUP) == signal.SIG_DFL'"})
+    assert run(command=["nohup", *RUN]) == {"suite": "passed"}
+
+
 def test_the_background_runs_beside_the_suites_with_a_lower_priority():
     recipes = {"setup": "mkfifo pipe", "suite": "cat pipe >niceness", "lint": "nice >pipe"}
     define(recipes, setup='minutes = 1, queue = "setup"', lint='minutes = 1, queue = "background"')
