@@ -139,8 +139,9 @@ third-party-test: python ## Run packages from PyPI that are written for Ray.
 	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=1) tests/test_third_party.py
 
 .PHONY: third-party-torch-test
-third-party-torch-test: python ## Run three such packages that need torch.
-	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=all) tests/test_third_party.py -k 'transformers or ultralytics or neuralforecast'
+third-party-torch-test: python ## Run those of them that need torch.
+	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=all) tests/test_third_party.py \
+	  -k "$$(grep -lx '# big' tests/third_party/*.py | xargs basename -s .py | xargs | sed 's/ / or /g')"
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
