@@ -1,8 +1,11 @@
 """What the callers of an actor that ends itself are told."""
 
 import asyncio
+import os
+import signal
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 
@@ -28,3 +31,19 @@ def test_a_call_that_had_not_begun_is_known_not_to_have_run(node: None) -> None:
         with pytest.raises(mobula.exceptions.ActorDiedError) as died:
             mobula.get(call)
         assert died.value.execution == execution
+
+
+def test_a_second_request_to_exit_does_not_cut_the_shutdown_short(node, tmp_path):
+    """The node sends both Exit and SIGTERM, so one of them may arrive while the other is being handled."""
+
+    @mobula.remote
+    class Saver:
+        def __ray_shutdown__(self):
+            signal.raise_signal(signal.SIGTERM)
+            (tmp_path / "saved").touch()
+
+    actor = Saver.remote()
+    pid = mobula.get(actor.__ray_call__.remote(lambda _: os.getpid()))
+    actor.__ray_terminate__.remote()
+    eventually(lambda: not os.path.exists(f"/proc/{pid}"))
+    assert (tmp_path / "saved").exists()

@@ -57,7 +57,7 @@ def _handle_signals(worker: Worker) -> None:
         if os.getpid() != worker.pid:  # an extension forked without running the fork hooks
             signal.signal(number, signal.SIG_DFL)
             os.kill(os.getpid(), number)
-        leave(0)
+        worker.stop()
 
     def fork() -> None:
         # Python discards signals that reach a child before it starts to run, so they are blocked until the child has its own handlers.

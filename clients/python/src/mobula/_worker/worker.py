@@ -128,7 +128,7 @@ class Worker:
             self.cancel(message.handle)
             return True
         if isinstance(message, session_pb2.Exit) and self.tasks:
-            leave(0)  # the caller of the running task is gone
+            self.stop()  # the caller of the running task is gone
         return isinstance(message, session_pb2.ActorGone)
 
     def control(self, message: Message) -> None:
@@ -427,6 +427,14 @@ class Worker:
 
             raise AsyncioActorExit()
         raise ActorExit(0)
+
+    def stop(self) -> None:
+        """Exits the process from a signal handler, unless it is already exiting.
+
+        The node sends both Exit and SIGTERM, and the later request must not interrupt the actor's shutdown or the exit handlers.
+        """
+        if not self._ending:
+            leave(0)
 
     def end_actor(self) -> None:
         """Calls the actor's ``__ray_shutdown__`` once, if it has one."""
