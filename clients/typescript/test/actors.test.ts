@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import * as mobula from "../src/index.js";
 import { testNode } from "./cluster.js";
 import { eventually } from "./framework.js";
-import { exitFromTask, HalfStore, RemoteGates, RemoteStore } from "./stateful.js";
+import { exitFromTask, HalfStore, RemoteGates, RemoteStore, Saver } from "./stateful.js";
 
 const { get } = mobula;
 const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
@@ -132,4 +132,10 @@ test("a pool", async (t) => {
       ),
     );
   });
+});
+
+test("a second request to exit does not cut an actor's disposal short", async () => {
+  const file = join(directory, "saved");
+  await get(Saver.remote().leave.remote(file));
+  await eventually("the actor has saved its file", () => existsSync(file) && readFileSync(file, "utf8") === "saved");
 });

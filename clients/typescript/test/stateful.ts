@@ -1,5 +1,6 @@
 // The actors and tasks of the tests of placement groups, checkpoints, pools and metrics.
 import { writeFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 
 import * as mobula from "../src/index.js";
 
@@ -81,6 +82,23 @@ export const HalfStore = mobula.actor(
   class {
     ping(): void {}
     [mobula.restore](): void {}
+  },
+);
+
+export const Saver = mobula.actor(
+  "Saver",
+  class {
+    #file = "";
+
+    leave(file: string): void {
+      this.#file = file;
+      mobula.exitActor();
+    }
+
+    async [Symbol.asyncDispose](): Promise<void> {
+      process.emit("SIGTERM"); // The node sends both Exit and this signal.
+      await writeFile(this.#file, "saved");
+    }
   },
 );
 

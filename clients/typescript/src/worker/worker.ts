@@ -147,6 +147,7 @@ export class Worker {
   readonly #lanes = new Map<number, Lane>();
   readonly #calls = new Map<string, Call>();
   #running = 0; // in all lanes
+  #ending = false;
   #wakeLastCall: (() => void) | undefined;
 
   constructor(session: Session, finder: Finder) {
@@ -197,8 +198,10 @@ export class Worker {
     if (this.#running > 1) await new Promise<void>((resolve) => (this.#wakeLastCall = resolve));
   }
 
-  /** Disposes of the actor, if there is one, and then exits the process. */
+  /** Disposes of the actor, if there is one, and then exits the process. The node sends both Exit and SIGTERM, so only the first call counts. */
   end(): void {
+    if (this.#ending) return;
+    this.#ending = true;
     const actor = this.actor as Partial<Disposable & AsyncDisposable> | undefined;
     this.actor = undefined;
     const dispose = async () => {
