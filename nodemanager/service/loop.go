@@ -167,14 +167,14 @@ func (el *eventLoop) send(s *session, kind mobulav1.FrameKind, m wire.Message) {
 }
 
 // sendAndSignal is send for a worker that may be running user code. A Python worker does not read its socket while it runs a task,
-// so it also gets a signal once the frame has been written.
+// so it also gets a signal.
 func (el *eventLoop) sendAndSignal(w *worker, kind mobulav1.FrameKind, m wire.Message) {
 	p := w.process
 	if w.session == nil || p == nil || w.language != mobulav1.Language_LANGUAGE_PYTHON {
 		el.send(w.session, kind, m)
 		return
 	}
-	if w.session.conn.SendThen(kind, m, p.Signal) == nil { // The session's reader notices a failed connection.
+	if w.urgent.send(w.session.conn, p, kind, m) == nil { // The session's reader notices a failed connection.
 		el.markDirty(w.session)
 	}
 }

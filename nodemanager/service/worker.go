@@ -23,6 +23,7 @@ type worker struct {
 	session       *session               // nil before Hello, and after the session has closed
 	exit          *workerpool.ExitReason // set if the process has exited while its last frames are still being read
 	process       process                // nil until the process has started
+	urgent        urgentFrames
 	isolated      bool
 	language      mobulav1.Language
 	revoking      map[uint32]*scheduler.Lane // the lanes for which a Revoke is unanswered

@@ -337,8 +337,9 @@ func (wt *workerTable) awaitExits(open []*session, grace time.Duration) {
 		close(gone)
 	}
 	wt.loop.unlock()
+	exit := &mobulav1.Exit{Reason: "the node is shutting down"}
 	for _, s := range open {
-		if s.worker != nil && s.conn.SendThen(mobulav1.FrameKind_FRAME_KIND_EXIT, &mobulav1.Exit{Reason: "the node is shutting down"}, s.worker.process.Signal) == nil {
+		if s.worker != nil && s.worker.urgent.send(s.conn, s.worker.process, mobulav1.FrameKind_FRAME_KIND_EXIT, exit) == nil {
 			s.conn.TryFlush()
 		}
 	}

@@ -95,3 +95,24 @@ def test_results_that_an_async_actor_has_gathered_arrive_while_a_later_call_bloc
     assert all(mobula.get(refs[:9], timeout=60))
     second.touch()
     assert all(mobula.get(refs, timeout=60))
+
+
+def test_a_cancellation_arrives_although_queued_calls_fill_the_socket(tmp_path: Path) -> None:
+    @mobula.remote(num_cpus=0)
+    class Busy:
+        def wait_for_cancellation(self) -> None:
+            (tmp_path / "started").touch()
+            eventually(lambda: mobula.get_runtime_context().is_canceled(), "the cancellation")
+            (tmp_path / "cancelled").touch()
+
+        def size(self, data: bytes) -> int:
+            return len(data)
+
+    actor = Busy.remote()
+    mobula.get([actor.size.remote(b"") for _ in range(2000)])  # after short calls, the node sends many calls in advance
+    running = actor.wait_for_cancellation.remote()
+    eventually((tmp_path / "started").exists, "the start of the call")
+    queued = [actor.size.remote(bytes(60_000)) for _ in range(200)]
+    mobula.cancel(running)
+    assert mobula.get(queued) == [60_000] * 200
+    assert (tmp_path / "cancelled").exists()

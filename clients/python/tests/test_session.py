@@ -4,6 +4,7 @@ import gc
 import os
 import queue
 import signal
+import socket
 import threading
 import time
 
@@ -971,6 +972,39 @@ def test_a_signal_revokes_while_a_task_runs(node, worker):
     worker.work.next_execute()
     signal_when_read(node, worker, (_wire.REVOKE, pb.Revoke(lane=1)))
     assert node.expect(_wire.REVOKED, pb.Revoked) == pb.Revoked(lane=1, returned=[2])
+
+
+def test_a_signal_is_not_lost_on_a_leader_that_has_finished_reading(node, worker):
+    seen = []
+    worker.work.control = lambda message: seen.append(message) or True
+    worker._leader = object()
+    signal_when_read(node, worker, (_wire.CANCEL_TASK, pb.CancelTask(handle=1)))
+    worker._leader = None
+    eventually(lambda: seen == [pb.CancelTask(handle=1)], "the cancellation")
+
+
+def test_a_signal_finds_its_frame_behind_more_data_than_one_read_takes(node, worker):
+    node.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 200_000)
+    seen = []
+    worker.work.control = lambda message: seen.append(message.handle) or True
+    signal_when_read(node, worker, *[(_wire.CANCEL_TASK, pb.CancelTask(handle=handle, reason="x" * 40_000)) for handle in (1, 2, 3)])
+    eventually(lambda: set(seen) == {1, 2, 3}, lambda: f"all cancellations; got {seen}")
+
+
+def test_an_interrupt_does_not_delay_the_cancellations_behind_it(node, worker):
+    seen = []
+
+    def control(message):
+        seen.append(message.handle)
+        if message.handle == 1:
+            raise KeyboardInterrupt
+        return True
+
+    worker.work.control = control
+    with pytest.raises(KeyboardInterrupt):
+        signal_when_read(node, worker, *[(_wire.CANCEL_TASK, pb.CancelTask(handle=handle)) for handle in (1, 2)])
+        threading.Event().wait(SECONDS)
+    assert seen == [1, 2]
 
 
 def test_a_signal_interrupts_the_task_that_is_cancelled(node, worker):

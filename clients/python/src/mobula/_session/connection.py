@@ -163,7 +163,7 @@ class Connection(Objects):
 
     def pause(self) -> float:
         """Returns how many seconds the flusher waits for more work to accumulate."""
-        return _FLUSH_SECONDS if self._conn.out else _RELEASE_SECONDS
+        return _FLUSH_SECONDS if self._conn.out or self._signal_pending else _RELEASE_SECONDS
 
     def tend(self) -> bool:
         """Runs one round of the flusher's work. Returns True if more work has arrived in the meantime."""
@@ -399,6 +399,10 @@ class Connection(Objects):
                 self._arm()  # callbacks may need a lock that the main thread holds, so the flusher calls them
         else:
             self._lock.release()
+        # The urgent frame may still be unread: one read takes a limited amount, and a leader may have made its last read before the frame came.
+        if self._ended is None and self._conn.readable():
+            self._signal_pending = True
+            self._arm()
         self.work.call_control()
 
     # --- the end ----------------------------------------------------------------------------------------------------------------

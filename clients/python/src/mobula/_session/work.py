@@ -314,9 +314,12 @@ class Work:
         for message in list(self.inbox):
             if isinstance(message, session_pb2.Execute):
                 continue
-            taken = True  # if control raises, the message counts as handled
             try:
-                taken = control(message)
-            finally:
-                if taken:
+                if control(message):
                     self._take(message)  # it may be gone if a signal handler also handled it while control ran
+            except BaseException:
+                # The message counts as handled. The later messages cannot wait, because they may cancel the task that starts next.
+                self._take(message)
+                self._control_news = True
+                self.call_control()
+                raise

@@ -77,6 +77,12 @@ class Conn(Pipe):
         self.wait_ms = round(seconds * 1000)
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", int(seconds), int(seconds % 1 * 1e6)))
 
+    def readable(self) -> bool:
+        """Reports whether the socket has unread data. Any thread may call it, and so may a signal handler."""
+        poll = select.poll()  # the receiving thread may be using the connection's poll object
+        poll.register(self._fd, select.POLLIN)
+        return bool(poll.poll(0))
+
     def receive(self, timeout: float | None = None) -> bool:
         """Reads once, waiting for the first byte up to timeout seconds (None: without limit), and appends to data. False when nothing came.
 
