@@ -54,21 +54,20 @@ collector-test: $(GO_TEST_NEEDS) .bin/collector.built ## Send the traces of all 
 	@$(GO_TEST) -run TestATraceGoesOn ./tests/languages -collector "$(CURDIR)/.bin/collector"
 
 .PHONY: remote-test
-remote-test: remote-test-python remote-test-go remote-test-typescript ## Run the next three suites.
+remote-test: remote-test-python-plain remote-test-python-cut remote-test-go remote-test-typescript ## Run the tests of all three languages with remote drivers.
 
 .PHONY: cutproxy
 cutproxy:
 	@go build -o bin/cutproxy ./tests/framework/cutproxy/cmd/cutproxy
 
-.PHONY: remote-test-python
-remote-test-python: python typescript cutproxy ## Run the Python tests with remote drivers: directly, and with the connection cut and delayed.
-	@for network in '' '$(CURDIR)/bin/cutproxy -cut-every 300ms -cut-bytes 8000000 -delay 1ms'; do \
-	  echo "==> pytest: through the gateway $$network"; \
-	  ($(call pytest-in,.venv,PYTHONPATH=tests/remote) -p through_gateway --network="$$network" $(SHORT_CORE)); \
-	done
+NETWORK_plain := ''
+NETWORK_cut := '$(CURDIR)/bin/cutproxy -cut-every 300ms -cut-bytes 8000000 -delay 1ms'
+
+remote-test-python-%: python typescript cutproxy ## Run the Python tests with remote drivers. % is plain, or cut for a connection that is cut and delayed.
+	@$(call pytest-in,.venv,PYTHONPATH=tests/remote) -p through_gateway --network=$(or $(NETWORK_$*),$(error there is no target $@)) $(SHORT_CORE)
 
 .PHONY: remote-test-go
-remote-test-go: $(GO_TEST_NEEDS) ## Do the same for Go. tests/integration/testdata/not-remote.txt lists the tests that are left out.
+remote-test-go: $(GO_TEST_NEEDS) ## Run the Go tests in both ways. tests/integration/testdata/not-remote.txt lists the tests that are left out.
 	@for network in plain cut; do \
 	  echo "==> go test: through the gateway, $$network"; \
 	  skip=$$(awk '/^Test/ { print $$1 }' tests/integration/testdata/not-remote.txt | paste -sd'|'); \
