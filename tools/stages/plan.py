@@ -11,10 +11,11 @@ from pathlib import Path
 
 
 class Queue(enum.StrEnum):
-    """The stages of one queue run one after another."""
+    """Determines when a stage runs, as .ci/stages.toml describes."""
 
     SETUP = "setup"
     SUITES = "suites"
+    PAIRS = "pairs"
     BACKGROUND = "background"
 
 

@@ -34,15 +34,17 @@ class Runner:
     def run(self, stages: Sequence[Stage]) -> list[Result]:
         """Returns the results of all stages."""
 
-        def run_queue(queue: Queue) -> list[Result]:
-            return [self._run_stage(stage) for stage in stages if stage.queue == queue]
+        def run_queue(queue: Queue, at_a_time: int = 1) -> list[Result]:
+            with ThreadPoolExecutor(at_a_time) as pool:
+                return list(pool.map(self._run_stage, [stage for stage in stages if stage.queue == queue]))
 
         setup = run_queue(Queue.SETUP)
         # Without a complete setup, two stages could install the same tool at the same time.
-        side_by_side = bool(setup) and all(result.passed for result in setup)
-        with ThreadPoolExecutor(2 if side_by_side else 1) as pool:
-            suites, background = pool.map(run_queue, (Queue.SUITES, Queue.BACKGROUND))
-        return setup + suites + background
+        at_a_time = 2 if setup and all(result.passed for result in setup) else 1
+        with ThreadPoolExecutor(at_a_time) as pool:
+            tests = pool.submit(lambda: run_queue(Queue.SUITES) + run_queue(Queue.PAIRS, at_a_time))
+            background = pool.submit(run_queue, Queue.BACKGROUND)
+        return setup + tests.result() + background.result()
 
     def _run_stage(self, stage: Stage) -> Result:
         if self.stop.is_set():

@@ -107,6 +107,12 @@ def test_the_background_runs_beside_the_suites_with_a_lower_priority():
     assert int(Path("niceness").read_text()) == min(os.nice(0) + 15, 19)
 
 
+def test_pairs_run_together_after_the_suites():
+    recipes = {"setup": "true", "reader": "cat pipe", "writer": "test -p pipe && echo >pipe", "suite": "mkfifo pipe"}
+    define(recipes, setup='minutes = 1, queue = "setup"', **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "pairs"'))
+    assert run() == dict.fromkeys(recipes, "passed")
+
+
 @pytest.mark.parametrize(("files", "recipe"), SKIPPERS.values(), ids=SKIPPERS)
 def test_a_skip_fails_ci_until_it_is_listed(files, recipe):
     for name, text in files.items():
@@ -132,14 +138,29 @@ def test_a_bad_report_fails_a_stage_that_exits_with_zero(report):
     assert run() == {"suite": "failed"}
 
 
-def test_ci_runs_in_a_clean_copy_with_the_uncommitted_changes(tmp_path, monkeypatch):
+@pytest.fixture
+def _repository(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     shutil.copytree(ROOT / "tools/stages", "tools/stages", ignore=shutil.ignore_patterns(".*", "__*"))
     for script in (".ci/run", "tools/copy-sources.sh"):
         shutil.copy(ROOT / script, script)
-    prepare = """echo ignored >.gitignore; touch deleted; git init -q -b main; git add .
+    prepare = """echo ignored >.gitignore; echo a==1 >requirements.txt; touch deleted; git init -q -b main; git add .
         git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q -m first; rm deleted; touch new ignored"""
     subprocess.run(["bash", "-ec", prepare], check=True)
+
+
+@pytest.mark.usefixtures("_repository")
+def test_ci_keeps_dependencies_until_a_pin_changes():
+    define({"installs": "mkdir .venv && touch .venv/built .venv/package", "finds": "test -e .venv/package -a ! -e .venv/built -a ! -e .gitignore"})
+    assert run("installs", command=[".ci/run"]) == {"installs": "passed"}
+    Path(".gitignore").unlink()
+    assert run("finds", command=[".ci/run"]) == {"finds": "passed"}
+    Path("requirements.txt").write_text("a==2")
+    assert run("installs", command=[".ci/run"]) == {"installs": "passed"}
+
+
+@pytest.mark.usefixtures("_repository")
+def test_ci_runs_in_a_clean_copy_with_the_uncommitted_changes():
     define({"looks": "test -e new -a ! -e deleted -a ! -e ignored -a ! -e left && git log main && touch left", "skips": SKIPPERS["a script"][1]})
     assert run(command=[".ci/run"]) == {"looks": "passed", "skips": "unlisted skips"}
     assert run("looks", command=[".ci/run"]) == {"looks": "passed"}
