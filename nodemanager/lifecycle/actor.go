@@ -189,7 +189,7 @@ func (l *Machine) actorStarted(a *Actor, x *Executor) {
 	}
 	l.sendCalls(a)
 	if a.unreachable {
-		l.TerminateActor(a, a.Record.Identity().OutOfScope(), false, l.now)
+		l.Unreachable(a, l.now)
 	}
 }
 

@@ -70,6 +70,11 @@ type actorRoute struct {
 	fence *linkFence
 }
 
+// usesPrevious reports whether calls that go through the previous record are unfinished.
+func (r *actorRoute) usesPrevious() bool {
+	return r.previous != nil && r.previous.Waiting()+len(r.previous.InFlight()) > 0
+}
+
 // actorOf returns the record of a lifecycle actor, or nil if a is nil.
 func actorOf(a *lifecycle.Actor) *actor {
 	if a == nil {

@@ -198,7 +198,7 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 // callTarget returns the record on which to queue a call of an actor that its owner has forwarded to this node. Calls that began through the
 // owner's node keep that route until all of them have finished, to preserve their order.
 func (ab *actorTable) callTarget(a *actor) *actor {
-	if a.route.previous.Waiting()+len(a.route.previous.InFlight()) > 0 {
+	if a.route.usesPrevious() {
 		return a.route.previous
 	}
 	ab.lifecycle.RemoteActorReleased(&a.route.previous.Actor)

@@ -24,7 +24,8 @@ import (
 // reference count spans nodes.
 //
 // Invariants:
-//   - This node has at most one hold on an object at a peer, and remoteObject.held says whether it does.
+//   - This node has at most one hold on an object at a peer, and remoteObject.held says whether it does. The hold on an adopted handle is
+//     separate, and is in lenders.
 //   - If a stored value has a record in byID, its bytes are not in the local store.
 //   - locationTracker is told whenever a record is removed or replaced.
 //   - newlyBorrowed is empty between frames.
@@ -45,6 +46,7 @@ type remoteObjects struct {
 
 	byID          map[id.Object]*remoteObject // borrowed objects, and results whose bytes are on a peer
 	newlyBorrowed []*ownership.Object         // objects that the current frame has named first; see dropTemporaryHolds
+	lenders       map[*ownership.Object]*link // where this node still holds adopted handles; see remote_handle.go
 	cache         copyCache
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
@@ -175,7 +177,9 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 		default:
 			return false
 		}
-		if !creation { // the owner stops an actor whose handle nobody holds, so sendResult releases this hold later
+		if creation {
+			ro.adoptHandle(o)
+		} else {
 			ro.release(o.ID)
 		}
 	case *put: // a new owner has restored the value, and replays the task for another of its results
@@ -354,6 +358,10 @@ func (ro *remoteObjects) trackResult(l *link, o *ownership.Object, v *ownership.
 			}
 		}
 	}
+	if handle && !o.Live() { // The handle was freed while the actor restarted, so no later event would release the hold.
+		ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
+		return
+	}
 	if v.Stored || len(v.Refs) > 0 || handle {
 		ro.trackHeld(l, o)
 	}
@@ -431,9 +439,7 @@ func (ro *remoteObjects) sendResult(s *session, o *ownership.Object, sequence ui
 		ro.spillback.reportCapacity(s, t.tmpl, false)
 	}
 	if ro.actors.get(o.ID.Task()) != nil {
-		if x := ro.byID[o.ID]; x != nil && x.link == s.link { // otherwise the actor lives on a third node
-			ro.release(o.ID) // the peer now has its own hold on this node
-		}
+		ro.releaseLenderIfUnused(o) // the peer now has its own hold on this node
 	} else if _, ok := o.Producer.(*item); !ok && !v.Stored && len(v.Refs) == 0 && o.HeldBy(s.id) > 0 {
 		if err := ro.dir.Release(o, s.id); err != nil { // the peer has the whole value
 			panic("invariant: " + err.Error())

@@ -58,6 +58,7 @@ type remoteResults interface {
 	adoptResult(t *task, index uint32, o *ownership.Object) bool
 	count() int
 	get(key id.Object) *remoteObject
+	releaseLenderIfUnused(o *ownership.Object)
 	requestFromOwner(o *ownership.Object)
 	returnResult(t *task, o *ownership.Object, failure []byte) bool
 }
@@ -342,6 +343,9 @@ func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	ts.templates.release(t.tmpl)
 	ts.jobs.resumeCredit(t.tmpl.job)
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		if a.Remote() {
+			ts.remote.releaseLenderIfUnused(a.handle)
+		}
 		ts.dir.Drop(a.handle) // The call held the actor.
 	}
 }

@@ -153,6 +153,7 @@ func (n *Node) objectFreed(o *ownership.Object) {
 	switch m := o.Producer.(type) {
 	case *task:
 		if m.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && o == m.object() {
+			n.remote.releaseLender(o)
 			n.actors.handleDropped(m.actor())
 		}
 	case *borrowedObject:

@@ -46,7 +46,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.shipper = &codeShipper{shared: n.shared, loop: n.loop, artifacts: n.artifacts, queries: n.queries, peers: n.peers}
 	n.groupSearch = &groupSearch{shared: n.shared, loop: n.loop, jobs: n.jobs, fanout: n.fanout, peers: n.peers}
 	n.locations = &locationTracker{shared: n.shared, loop: n.loop, objects: n.objects, peers: n.peers, byID: make(map[id.Object]*trackedValue), downloads: make(map[*pull]struct{})}
-	n.remote = &remoteObjects{shared: n.shared, loop: n.loop, overflow: n.overflow, answers: n.answers, storage: n.storage, objects: n.objects, actors: n.actors, peers: n.peers, locations: n.locations, byID: make(map[id.Object]*remoteObject)}
+	n.remote = &remoteObjects{shared: n.shared, loop: n.loop, overflow: n.overflow, answers: n.answers, storage: n.storage, objects: n.objects, actors: n.actors, peers: n.peers, locations: n.locations, byID: make(map[id.Object]*remoteObject), lenders: make(map[*ownership.Object]*link)}
 	n.remoteActors = &remoteActors{shared: n.shared, loop: n.loop, answers: n.answers, objects: n.objects, actors: n.actors, remote: n.remote}
 	n.reconstruction = &reconstructor{shared: n.shared, loop: n.loop, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote}
 	n.spillback = &spillback{shared: n.shared, loop: n.loop, tracing: n.tracing, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, streams: n.streams, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction}
