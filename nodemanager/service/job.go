@@ -54,7 +54,7 @@ type jobCode struct {
 	shipped    shippedCode
 }
 
-// jobBudget counts what a job has queued on this node. Its clients get no credit while the budget is used up.
+// jobBudget counts what a job has queued on this node. While the budget is used up, only its workers get credit, from a reserve.
 type jobBudget struct {
 	bytes         uint64 // the size of task specs and inline values
 	values        uint64 // the part of bytes that is inline values
@@ -62,7 +62,9 @@ type jobBudget struct {
 	tasks         int    // unfinished tasks
 	forwardedHere int    // the unfinished tasks that other nodes have forwarded to this node
 	maxTasks      int
-	starved       []*session // sessions that wait for room in the budget
+	starved       []*session // drivers and peers that wait for room in the budget
+
+	starvedWorkers []*session // workers that wait for room in the reserve
 }
 
 // jobWorkers says how the workers of a job are started.
@@ -133,6 +135,16 @@ func (j *job) count(t *task, by int) {
 
 // full reports whether the job's budget is used up.
 func (j *job) full() bool { return j.budget.bytes >= j.MaxBytes || j.budget.tasks >= j.budget.maxTasks }
+
+// reserveFull reports whether the reserve for the job's workers is used up too. Queued tasks may wait for a running task, which must
+// therefore be able to put and to submit. The reserve is a second budget, so that values move to the store before they fill it. It begins
+// above the credit with which the driver can exceed the first budget.
+func (j *job) reserveFull() bool {
+	return j.budget.bytes >= 2*j.MaxBytes+creditWindow || j.budget.tasks >= j.budget.maxTasksWithReserve()
+}
+
+// maxTasksWithReserve returns the number of unfinished tasks at which workers get no credit.
+func (b *jobBudget) maxTasksWithReserve() int { return 2*b.maxTasks + creditCount }
 
 // notServed says why the job's workers cannot run a template's function. It returns "" if they can.
 func (j *job) notServed(t *template) string {

@@ -29,7 +29,8 @@ import (
 //
 // Invariants:
 //   - A job is in the table from add until Node.endJob. Only the driver's node records the job's start and end.
-//   - A session gets no new credit while its job's budget is used up. Every refund is followed by resumeCredit.
+//   - A session gets no new credit while its job's budget is used up, or for a worker, the reserve.
+//   - Every refund is followed by resumeCredit.
 type jobTable struct {
 	*shared
 	loop      *eventLoop

@@ -18,10 +18,14 @@ func (jt *jobTable) replenish(s *session) {
 	if f.grantedBytes-f.receivedBytes > creditWindow/2 && f.grantedCount-f.receivedCount > creditCount/2 {
 		return
 	}
-	if s.job.full() {
+	full, starved := s.job.full(), &s.job.budget.starved
+	if s.worker != nil {
+		full, starved = s.job.reserveFull(), &s.job.budget.starvedWorkers
+	}
+	if full {
 		if !f.starved {
 			f.starved = true
-			s.job.budget.starved = append(s.job.budget.starved, s)
+			*starved = append(*starved, s)
 		}
 		return
 	}
@@ -53,10 +57,18 @@ func (jt *jobTable) onCredit(s *session, c *mobulav1.Credit) error {
 // resumeCredit grants credit to sessions that waited for room in the job's budget.
 func (jt *jobTable) resumeCredit(j *job) {
 	if len(j.budget.starved) > 0 && !j.full() {
-		starved := j.budget.starved
-		j.budget.starved = nil
-		for _, s := range starved {
-			jt.replenish(s)
-		}
+		jt.replenishAll(&j.budget.starved)
+	}
+	if len(j.budget.starvedWorkers) > 0 && !j.reserveFull() {
+		jt.replenishAll(&j.budget.starvedWorkers)
+	}
+}
+
+// replenishAll empties a list of waiting sessions, and grants them credit.
+func (jt *jobTable) replenishAll(starved *[]*session) {
+	sessions := *starved
+	*starved = nil
+	for _, s := range sessions {
+		jt.replenish(s)
 	}
 }

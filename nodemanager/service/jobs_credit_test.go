@@ -154,3 +154,48 @@ func TestResultsBeyondTheClientsCreditAreToldAsReady(t *testing.T) {
 		t.Errorf("result within new credit: %q", got)
 	}
 }
+
+func TestWorkersHaveABoundedReserveAboveTheBudget(t *testing.T) {
+	t.Parallel()
+	w := open(t, func(c *Config) { c.JobBytes = 1 << 20 })
+	d := w.driver()
+	f := d.template(aFunction)
+	c := d.submit(f)
+	wk := w.worker()
+	wk.executes(c)
+	queue := func(p *peer, template uint32) (calls []call) {
+		for range 60 { // more than half of the window
+			calls = append(calls, p.submit(template, func(m *mobulav1.Submit) { m.Args = value(large) }))
+		}
+		p.silence()
+		return calls
+	}
+	queued := queue(d, f)
+	for range 41 { // The last put exceeds half of the window.
+		wk.release(wk.put(value(large)))
+	}
+	wk.silence()
+	wk.silence() // Credit follows the answers to the frames of the same read.
+	granted := wk.credit.GetBytes()
+	if d.credit != nil || granted <= creditWindow {
+		t.Fatalf("the driver has credit %v, and the worker %v", d.credit, wk.credit)
+	}
+	const others = 2 << 20 // With the queued calls, this fills the reserve before the worker needs credit again.
+	w.locked(func(n *Node) { n.loop.sessions[1].job.charge(others) })
+	queue(wk, wk.template(aFunction))
+	wk.silence()
+	if wk.credit.GetBytes() != granted {
+		t.Fatalf("credit beyond the reserve: %v", wk.credit)
+	}
+	w.locked(func(n *Node) { n.loop.sessions[1].job.refund(others) })
+	for _, c := range queued {
+		d.cancel(c, false)
+		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)
+		d.release(c.object(0))
+	}
+	d.silence()
+	wk.silence()
+	if d.credit != nil || wk.credit.GetBytes() <= granted {
+		t.Errorf("with room in the reserve, the driver has credit %v, and the worker %v", d.credit, wk.credit)
+	}
+}

@@ -101,7 +101,7 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 		}
 		switch f := &s.flow; {
 		case !f.starved || f.receivedBytes+wire.MaxPayload <= f.grantedBytes && f.receivedCount < f.grantedCount:
-		case s.job.budget.tasks >= s.job.budget.maxTasks:
+		case s.worker == nil && s.job.budget.tasks >= s.job.budget.maxTasks, s.job.budget.tasks >= s.job.budget.maxTasksWithReserve():
 			found[limitWait{s.job, limitJobTasks}] = 0
 		default:
 			found[limitWait{s.job, limitJobBytes}] = grants
