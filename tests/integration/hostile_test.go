@@ -382,7 +382,24 @@ func TestClientThatClaimsToReadAndDoesNotIsCut(t *testing.T) {
 				break // cut already
 			}
 		}
-		wait.Within(2*harness.WaitLimit).Until(t, "the client is cut", func() bool { return harness.Status(t, node.Address).GetJobs() == 1 })
+		wait.Within(2*harness.WaitLimit).Until(t, "all calls have finished", func() bool {
+			s := harness.Status(t, node.Address).GetTasks()
+			return s.GetWaiting()+s.GetQueued()+s.GetRunning() == 0
+		})
+		if err := r.NetConn().SetReadDeadline(time.Now().Add(harness.WaitLimit)); err != nil {
+			t.Fatal(err)
+		}
+		// The node has dropped the backlog. It keeps the session until the driver has read why.
+		for read := 0; ; read++ {
+			kind, _, err := r.ReadFrame()
+			if err != nil || read > calls/2 {
+				t.Fatalf("there is no Goodbye after %d frames: %v", read, err)
+			}
+			if kind == mobulav1.FrameKind_FRAME_KIND_GOODBYE {
+				break
+			}
+		}
+		wait.Until(t, "the client is cut", func() bool { return harness.Status(t, node.Address).GetJobs() == 1 })
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("another driver got %d", got)
 		}
