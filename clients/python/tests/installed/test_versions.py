@@ -30,7 +30,8 @@ def at(bound: str, ranges: list[str]) -> list[str]:
 
 @bounds
 def test_the_core(wheel: Path, tmp_path: Path, bound: str) -> None:
-    Environment(tmp_path, wheel, *at(bound, CORE), *PYTEST, *same_versions("hypothesis", "numpy", "pandas", "psutil", "pyarrow")).run_tests(*SUITE)
+    used_by_tests = same_versions("hypothesis", "joblib", "numpy", "pandas", "psutil", "pyarrow")
+    Environment(tmp_path, wheel, *at(bound, CORE), *PYTEST, *used_by_tests).run_tests(*SUITE)
 
 
 @pytest.mark.parametrize("major", [4, 5, 6])
