@@ -374,7 +374,7 @@ print(ray.get_runtime_context().worker.mode == ray.SCRIPT_MODE, ray.get(mode.rem
 
 
 def test_annotations_of_a_program_are_evaluated(tmp_path: Path) -> None:
-    code = "x: int; assert __annotations__ == {'x': int}"
+    code = "def f(x: int): pass\nassert f.__annotations__ == {'x': int}"
     (tmp_path / "annotated.py").write_text(code)
     for arguments in (["-c", code], ["annotated.py"]):
         subprocess.run([sys.executable, "-m", "mobula.ray", *arguments], cwd=tmp_path, check=True)

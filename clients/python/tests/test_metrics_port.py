@@ -98,10 +98,10 @@ def test_what_was_counted_before_there_was_a_node_is_told(port: int) -> None:
 
 def test_pages_that_a_browser_shows_cannot_read_it(port: int) -> None:
     request = urllib.request.Request(f"http://127.0.0.1:{port}/metrics", headers={"Host": f"example.com:{port}"})
-    with pytest.raises(urllib.error.HTTPError, match="403"):
-        urllib.request.urlopen(request, timeout=60)
-    with pytest.raises(urllib.error.HTTPError, match="404"):
-        urllib.request.urlopen(f"http://127.0.0.1:{port}/other", timeout=60)
+    for refused, status in ((request, "403"), (f"http://127.0.0.1:{port}/other", "404")):
+        with pytest.raises(urllib.error.HTTPError, match=status) as raised:
+            urllib.request.urlopen(refused, timeout=60)
+        raised.value.close()
 
 
 def test_a_port_that_is_taken_is_refused(port: int) -> None:

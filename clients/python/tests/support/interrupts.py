@@ -83,6 +83,7 @@ def inject_interrupt(operation: Callable[[], object], number: int) -> str | None
             called.add(id(frame.f_back))
             if not frame.f_code.co_filename.startswith(_PACKAGE) or _is_finaliser(frame):
                 return None
+            frame.f_trace = trace  # Newer Pythons trace opcodes only if the frame already has its trace function.
             frame.f_trace_opcodes, frame.f_trace_lines = True, False
         elif event == "opcode":
             if id(frame) in called:
@@ -95,6 +96,7 @@ def inject_interrupt(operation: Callable[[], object], number: int) -> str | None
         return trace
 
     before = sys.gettrace()
+    sys._getframe().f_trace_opcodes = True  # Python 3.12 needs one such request before tracing starts.
     sys.settrace(trace)
     try:
         operation()
