@@ -81,9 +81,6 @@ func (s *Store) Waiting(sid Session) int {
 	return 0
 }
 
-// Grants returns how many requests have been granted.
-func (s *Store) Grants() uint64 { return s.totals.granted }
-
 // Tick refuses expired requests, resumes spilling and repeats the request to collect garbage. The caller must call it at the time that
 // Next returns.
 func (s *Store) Tick(now time.Time) {

@@ -36,6 +36,7 @@ type job struct {
 
 	code      jobCode
 	budget    jobBudget
+	progress  jobProgress
 	workers   jobWorkers
 	templates jobTemplates
 	spillback jobSpillback
@@ -65,6 +66,12 @@ type jobBudget struct {
 	starved       []*session // drivers and peers that wait for room in the budget
 
 	starvedWorkers []*session // workers that wait for room in the reserve
+}
+
+// jobProgress counts the events by which limitWarner tells a series of short waits from one long wait.
+type jobProgress struct {
+	moved  uint64 // the inline values that were moved to the object store
+	grants uint64 // the requests and pulls that have got room in the object store
 }
 
 // jobWorkers says how the workers of a job are started.

@@ -78,7 +78,7 @@ func (lw *limitWarner) check() {
 		}
 	}
 	for w, progress := range found {
-		if w.job == nil || w.job.Ended() {
+		if w.job.Ended() {
 			continue
 		}
 		lw.waits[w] = waitSample{checks: lw.waits[w].checks + 1, progress: progress}
@@ -94,21 +94,23 @@ func (lw *limitWarner) check() {
 
 // find returns the current waits, each with its waitSample.progress.
 func (lw *limitWarner) find() map[limitWait]uint64 {
-	found, grants := make(map[limitWait]uint64), lw.store.Grants()
+	found := make(map[limitWait]uint64)
 	for _, s := range lw.loop.allSessions() {
-		if lw.store.Waiting(objectstore.Session(s.id)) > 0 {
-			found[limitWait{s.job, limitStore}] = grants
+		if s.job != nil && lw.store.Waiting(objectstore.Session(s.id)) > 0 {
+			found[limitWait{s.job, limitStore}] = s.job.progress.grants
 		}
 		switch f := &s.flow; {
 		case !f.starved || f.receivedBytes+wire.MaxPayload <= f.grantedBytes && f.receivedCount < f.grantedCount:
 		case s.worker == nil && s.job.budget.tasks >= s.job.budget.maxTasks, s.job.budget.tasks >= s.job.budget.maxTasksWithReserve():
 			found[limitWait{s.job, limitJobTasks}] = 0
 		default:
-			found[limitWait{s.job, limitJobBytes}] = grants
+			found[limitWait{s.job, limitJobBytes}] = s.job.progress.moved
 		}
 	}
 	for _, j := range lw.locations.jobsAwaitingRoom() {
-		found[limitWait{j, limitStore}] = grants
+		if j != nil {
+			found[limitWait{j, limitStore}] = j.progress.grants
+		}
 	}
 	for j := range lw.jobs.values() {
 		if yielded, stalled := j.ItemsStalled(); stalled {

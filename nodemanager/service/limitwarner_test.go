@@ -92,3 +92,35 @@ func TestAWaitForALimitIsReportedOnceWithItsFlag(t *testing.T) {
 		})
 	}
 }
+
+// look lets the node look for waits several times.
+func (w *world) look(times int) {
+	for range times {
+		w.locked(func(n *Node) { n.limitWarner.check() })
+	}
+}
+
+func TestTheProgressOfAnotherJobDoesNotHideAWait(t *testing.T) {
+	t.Parallel()
+	w := open(t, func(c *Config) { c.JobBytes = 1 })
+	d, other := w.driver(), w.driver()
+	f := d.template(aFunction)
+	for range creditWindow/len(large) - 2 {
+		d.submit(f, func(m *mobulav1.Submit) { m.Args = value(large) })
+	}
+	d.silence()
+	for i := range uint64(waitChecks) {
+		other.send(&mobulav1.GrantRequest{Id: i + 1, Bytes: 1 << 20})
+		expect[*mobulav1.Grant](other)
+		w.look(1)
+	}
+	d.warnedOfLimit("--job-bytes")
+}
+
+// warnedOfLimit checks that the next frame is a warning that names a limit.
+func (p *peer) warnedOfLimit(limit string) {
+	p.t.Helper()
+	if got := p.warning(); !strings.Contains(got, limit) {
+		p.t.Errorf("the warning is %q, want %q in it", got, limit)
+	}
+}

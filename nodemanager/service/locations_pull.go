@@ -84,6 +84,9 @@ func (lt *locationTracker) run(ctx context.Context, t *trackedValue, p *pull) {
 	p.download.Into(memory)
 	lt.loop.locked(func() {
 		lt.progress.at = lt.loop.now()
+		if j := jobOf(t.object); j != nil {
+			j.progress.grants++
+		}
 		if lt.filling++; t.pull == p {
 			lt.apply(t, t.state.Pull())
 		}

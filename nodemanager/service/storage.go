@@ -323,6 +323,9 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 	s := sd.loop.session(ownership.Session(e.Session))
 	switch e.Kind {
 	case objectstore.Granted:
+		if s != nil && s.job != nil {
+			s.job.progress.grants++
+		}
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, sd.grant(s, e))
 	case objectstore.Refused:
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
