@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,8 +64,8 @@ const (
 const (
 	// environmentRetry is how long new tasks fail with an environment's last error before its setup is tried again.
 	environmentRetry = time.Minute
-	// buildersMax limits how many environments a node sets up at the same time.
-	buildersMax = 4
+	// buildersMin is how many environments a node with few cores sets up at the same time.
+	buildersMin = 4
 )
 
 // environment is one runtime environment of a job.
@@ -130,7 +131,7 @@ func (eb *envBuilder) setUp(e *environment) {
 		return
 	}
 	e.state, e.since = environmentBuilding, eb.loop.now()
-	if len(eb.builders.running) >= buildersMax {
+	if len(eb.builders.running) >= eb.buildersMax() {
 		eb.builders.queue = append(eb.builders.queue, e)
 		return
 	}
@@ -248,7 +249,7 @@ func (eb *envBuilder) onBuilt(e *environment, why string) {
 
 // nextBuilder starts queued setups, the oldest first, while there is room.
 func (eb *envBuilder) nextBuilder() {
-	for len(eb.builders.queue) > 0 && len(eb.builders.running) < buildersMax {
+	for len(eb.builders.queue) > 0 && len(eb.builders.running) < eb.buildersMax() {
 		e := eb.builders.queue[0]
 		eb.builders.queue = eb.builders.queue[1:]
 		if !e.job.Ended() {
@@ -301,3 +302,17 @@ func (eb *envBuilder) building() bool { return len(eb.builders.running) > 0 }
 
 // builtBy returns the environment that a process sets up, or nil.
 func (eb *envBuilder) builtBy(process id.Worker) *environment { return eb.builders.running[process] }
+
+// buildersMax returns how many environments the node sets up at the same time.
+func (eb *envBuilder) buildersMax() int { return max(buildersMin, eb.cfg.CPUs) }
+
+// queuedSince returns the jobs whose tasks wait for a setup that has not started, each with the time at which its oldest one was queued.
+func (eb *envBuilder) queuedSince() map[*job]int64 {
+	since := make(map[*job]int64)
+	for _, e := range slices.Backward(eb.builders.queue) {
+		if slices.ContainsFunc(e.waiting, func(t *task) bool { return !t.Done() }) {
+			since[e.job] = e.since
+		}
+	}
+	return since
+}

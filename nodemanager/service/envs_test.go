@@ -131,7 +131,7 @@ func TestFewEnvironmentsAreSetUpAtATime(t *testing.T) {
 	w := open(t)
 	d, _ := w.pythonDriver()
 	var calls []call
-	for i := range buildersMax + 2 {
+	for i := range buildersMin + 2 {
 		calls = append(calls, d.submit(d.template(aFunction, inPython, inNewEnvironment(fmt.Sprint(i)))))
 	}
 	for range calls {
@@ -158,5 +158,20 @@ func TestTheJobsEnvironmentIsSetUpAheadOfNeed(t *testing.T) {
 	b.exit(clean())
 	if p := w.process(); p.spec.Env[envRuntimeOnly] != "" {
 		t.Errorf("%+v is started", p.spec)
+	}
+}
+
+func TestTheLimitOnSetupsGrowsWithTheCoresAndIsReported(t *testing.T) {
+	t.Parallel()
+	for cores, limit := range map[int]int{1: 4, 6: 6} {
+		w := open(t, func(c *Config) { c.CPUs = cores })
+		d, _ := w.pythonDriver()
+		for i := range limit + 1 {
+			w.look(waitChecks)
+			d.submit(d.template(aFunction, inPython, inNewEnvironment(fmt.Sprint(i))))
+			d.silence()
+		}
+		w.look(waitChecks)
+		d.warnedOfLimit(fmt.Sprintf("limit of %d runtime environments", limit))
 	}
 }

@@ -25,6 +25,7 @@ type limitWarner struct {
 	*shared
 	loop      *eventLoop
 	jobs      *jobTable
+	envs      *envBuilder
 	overflow  *overflowStore
 	locations *locationTracker
 
@@ -41,6 +42,7 @@ const (
 	limitItems
 	limitWorkers
 	limitProcesses
+	limitBuilds
 )
 
 // limitWait says that a job waits for a limit.
@@ -112,6 +114,9 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 			found[limitWait{j, limitStore}] = j.progress.grants
 		}
 	}
+	for j, since := range lw.envs.queuedSince() {
+		found[limitWait{j, limitBuilds}] = uint64(since)
+	}
 	for j := range lw.jobs.values() {
 		if yielded, stalled := j.ItemsStalled(); stalled {
 			found[limitWait{j, limitItems}] = yielded
@@ -155,6 +160,9 @@ func (lw *limitWarner) describe(w limitWait) (what, advice string) {
 			return what, "Many workers are blocked in a get. " + raiseWorkers
 		}
 		return what, "Check the node's limits on open files and on processes (ulimit -n and ulimit -u)."
+	case limitBuilds:
+		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d runtime environments that are built at a time.",
+			lw.envs.buildersMax()), "They continue when a build finishes. The limit grows with the machine's cores."
 	default:
 		panic(fmt.Sprintf("invariant: limit %d", w.kind))
 	}

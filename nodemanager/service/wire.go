@@ -70,7 +70,10 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.reporter = &activityReporter{shared: n.shared, loop: n.loop, history: n.history, activity: n.activity, jobs: n.jobs, workers: n.workers, usage: n.usage, envs: n.envs, actors: n.actors, spillback: n.spillback, groups: n.groups, explainer: n.explainer, lister: n.lister}
 	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, actors: n.actors, remote: n.remote, lister: n.lister}
 	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}
-	n.limitWarner = &limitWarner{shared: n.shared, loop: n.loop, jobs: n.jobs, overflow: n.overflow, locations: n.locations, waits: make(map[limitWait]waitSample)}
+	n.limitWarner = &limitWarner{
+		shared: n.shared, loop: n.loop, jobs: n.jobs, envs: n.envs, overflow: n.overflow, locations: n.locations,
+		waits: make(map[limitWait]waitSample),
+	}
 	n.statusBoard = &statusBoard{shared: n.shared, loop: n.loop}
 	n.sessions = &sessionServer{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
 }
