@@ -131,6 +131,17 @@ func (s *Scheduler) LacksWorker(j *Job) (lacks, atLimit bool) {
 	return lacks, lacks && s.atWorkerLimit()
 }
 
+// AtStartLimit reports whether MaxStarting delays a worker for the job's queued tasks. It also returns how many starts of any job have
+// finished.
+func (j *Job) AtStartLimit(s *Scheduler) (finished uint64, waits bool) {
+	if s.starting >= s.cfg.MaxStarting && !s.atWorkerLimit() {
+		for c := j.ring.first; c != nil && !waits; c = c.ringLinks.next {
+			waits = s.fits(c) && c.group.pick() == nil && c.needsStart(s.cfg.MaxZeroResourceLanes)
+		}
+	}
+	return s.startsFinished, waits
+}
+
 // holders lists the classes that hold some of a column, grouped by job, oldest job first.
 func (s *Scheduler) holders(of []*resource.Ledger, c resource.Column) []Holder {
 	var holders []Holder

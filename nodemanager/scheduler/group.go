@@ -84,13 +84,17 @@ func (g *group) pick() *Worker {
 // startIfNeeded starts a worker for a class that fits but has no worker, unless enough workers are already starting. A shared group
 // needs one worker. An isolated group needs one for each queued task that fits.
 func (s *Scheduler) startIfNeeded(c *Class, now int64) bool {
-	g := c.group
-	n := 1
-	if g.kind == Isolated {
-		n = c.countFitting(min(c.queue.n, max(1, s.cfg.MaxZeroResourceLanes-c.running)))
-	}
 	c.atLimit = s.atWorkerLimit()
-	return g.starting < n && s.start(g, now)
+	return c.needsStart(s.cfg.MaxZeroResourceLanes) && s.start(c.group, now)
+}
+
+// needsStart reports whether a class that fits but has no worker needs more workers than are starting.
+func (c *Class) needsStart(lanesMax int) bool {
+	n := 1
+	if c.group.kind == Isolated {
+		n = c.countFitting(min(c.queue.n, max(1, lanesMax-c.running)))
+	}
+	return c.group.starting < n
 }
 
 // countFitting returns how many lanes of a class fit at the same time, at most limit.

@@ -208,6 +208,7 @@ type Scheduler struct {
 	workers        int // number of workers that were started and are not gone
 	blockedWorkers int // number of workers with a blocked task
 	starting       int
+	startsFinished uint64 // number of starts that have succeeded or failed
 	stopping       int
 	warnAt         int
 

@@ -125,6 +125,7 @@ func (s *Scheduler) WorkerStarted(w *Worker, now int64) {
 	w.state = workerReady
 	g.starting--
 	s.starting--
+	s.startsFinished++
 	g.failures, g.retryAt = 0, 0
 	if g.kind == Shared {
 		g.shared = w
@@ -191,6 +192,7 @@ func (s *Scheduler) unlist(w *Worker) {
 	case workerStarting:
 		g.starting--
 		s.starting--
+		s.startsFinished++
 		g.job.usable--
 	case workerReady:
 		g.job.usable--

@@ -43,6 +43,7 @@ const (
 	limitWorkers
 	limitProcesses
 	limitBuilds
+	limitStarts
 )
 
 // limitWait says that a job waits for a limit.
@@ -121,6 +122,9 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 		if yielded, stalled := j.ItemsStalled(); stalled {
 			found[limitWait{j, limitItems}] = yielded
 		}
+		if finished, waits := j.sched.AtStartLimit(lw.sched); waits {
+			found[limitWait{j, limitStarts}] = finished
+		}
 		switch lacks, atLimit := lw.sched.LacksWorker(j.sched); {
 		case atLimit:
 			found[limitWait{j, limitWorkers}] = 0
@@ -163,6 +167,9 @@ func (lw *limitWarner) describe(w limitWait) (what, advice string) {
 	case limitBuilds:
 		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d runtime environments that are built at a time.",
 			lw.envs.buildersMax()), "They continue when a build finishes. The limit grows with the machine's cores."
+	case limitStarts:
+		return fmt.Sprintf("Tasks or actors wait, because the node has reached its limit of %d workers that start at a time.",
+			lw.cfg.Scheduler.MaxStarting), "Check for slow imports or downloads in starting workers. The limit grows with the machine's cores."
 	default:
 		panic(fmt.Sprintf("invariant: limit %d", w.kind))
 	}

@@ -55,3 +55,21 @@ func TestTasksOutlastTwoRoundsOfWorkersThatMissTheirStartLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestAWaitForTheLimitOnStartsIsReportedIfNoStartFinishes(t *testing.T) {
+	t.Parallel()
+	w, d, _ := submitIsolated(t, 1, 16)
+	w.look(waitChecks - 1)
+	w.worker().execute()
+	w.look(waitChecks - 1)
+	d.silence()
+	w.look(1)
+	d.warnedOfLimit("limit of 4 workers that start")
+}
+
+func TestSlowStartsWithinTheLimitAreNotReported(t *testing.T) {
+	t.Parallel()
+	w, d, _ := submitIsolated(t, 1, startingMin)
+	w.look(waitChecks)
+	d.silence()
+}
