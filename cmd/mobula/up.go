@@ -130,7 +130,8 @@ func (o *upOptions) flags(cmd *cobra.Command) {
 	f.StringVar(&o.spillDir, "spill-dir", "", "directory to spill objects to when the object store is full (default: beside the node's logs, or the temporary directory)")
 	f.Var(&o.spill, "spill-bytes", "limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 1 GiB or 5 % of the disk is free, whichever is less)")
 	f.Var((*size)(&o.limits.JobBytes), "job-bytes", "memory for each job's unfinished tasks and small values; further values move to the object store (default: $MOBULA_JOB_BYTES, or 512MiB)")
-	f.IntVar(&o.limits.JobTasks, "job-tasks", 0, "limit on each job's unfinished tasks (default: $MOBULA_JOB_TASKS, or 4194304)")
+	f.IntVar(&o.limits.JobTasks, "job-tasks", 0,
+		"limit on each job's unfinished tasks; a driver may exceed it by as many again, from 128 to 131072 (default: $MOBULA_JOB_TASKS, or 4194304)")
 	f.IntVar(&o.limits.MaxWorkers, "max-workers", 0, "limit on worker processes that are not blocked in a get (default: $MOBULA_MAX_WORKERS, or at least 1024, and more on a large machine)")
 	f.StringArrayVar(&o.resources, "resource", nil, "custom resource, `name=quantity`; may be repeated")
 	f.StringToStringVar(&o.labels, "labels", nil, "node labels that tasks and actors can select, as comma-separated `name=value` pairs")

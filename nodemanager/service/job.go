@@ -151,7 +151,7 @@ func (j *job) reserveFull() bool {
 }
 
 // maxTasksWithReserve returns the number of unfinished tasks at which workers get no credit.
-func (b *jobBudget) maxTasksWithReserve() int { return 2*b.maxTasks + creditCount }
+func (b *jobBudget) maxTasksWithReserve() int { return 2*b.maxTasks + b.frameWindow() }
 
 // notServed says why the job's workers cannot run a template's function. It returns "" if they can.
 func (j *job) notServed(t *template) string {

@@ -10,12 +10,25 @@ const (
 	creditWindow = 8 << 20
 	// creditCount is the same limit for the number of those frames.
 	creditCount = 128 << 10
+	// creditCountMin is the smallest window of frames. Puts spend frames too, and should not each need a round trip.
+	creditCountMin = 128
 )
+
+// frameWindow returns how many frames a client of the job may send ahead, and so by how many tasks it can exceed the job's limit.
+func (b *jobBudget) frameWindow() int { return min(max(b.maxTasks, creditCountMin), creditCount) }
+
+// frameWindow returns how many frames the session may send ahead. A peer assumes creditCount without being told.
+func (s *session) frameWindow() uint64 {
+	if s.link != nil {
+		return creditCount
+	}
+	return uint64(s.job.budget.frameWindow())
+}
 
 // replenish grants new credit once half of the window is used, if the job's budget has room. The same frame acknowledges submissions.
 func (jt *jobTable) replenish(s *session) {
-	f := &s.flow
-	if f.grantedBytes-f.receivedBytes > creditWindow/2 && f.grantedCount-f.receivedCount > creditCount/2 {
+	f, frames := &s.flow, s.frameWindow()
+	if f.grantedBytes-f.receivedBytes > creditWindow/2 && f.grantedCount-f.receivedCount > frames/2 {
 		return
 	}
 	full, starved := s.job.full(), &s.job.budget.starved
@@ -30,7 +43,7 @@ func (jt *jobTable) replenish(s *session) {
 		return
 	}
 	f.starved = false
-	f.grantedBytes, f.grantedCount = f.receivedBytes+creditWindow, f.receivedCount+creditCount
+	f.grantedBytes, f.grantedCount = f.receivedBytes+creditWindow, f.receivedCount+frames
 	f.ackedSequence = s.sequence
 	jt.loop.send(s, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{
 		Acked: f.ackedSequence, Bytes: f.grantedBytes, Count: f.grantedCount, Overflowing: s.job.budget.overflowing > 0,

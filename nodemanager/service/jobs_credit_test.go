@@ -199,3 +199,21 @@ func TestWorkersHaveABoundedReserveAboveTheBudget(t *testing.T) {
 		t.Errorf("with room in the reserve, the driver has credit %v, and the worker %v", d.credit, wk.credit)
 	}
 }
+
+func TestCreditShrinksWithTheLimitOnTasks(t *testing.T) {
+	t.Parallel()
+	for limit, window := range map[int]uint64{10: 128, 200: 200} {
+		d := open(t, func(c *Config) { c.JobTasks = limit }).driver()
+		if got := d.welcome.GetCreditCount(); got != window {
+			t.Fatalf("a limit of %d tasks gives credit for %d frames, want %d", limit, got, window)
+		}
+		for range window / 2 {
+			d.put(value("small"))
+		}
+		d.silence()
+		d.silence() // Credit follows the answers to the frames of the same read.
+		if got, want := d.credit.GetCount(), window/2+window; got != want {
+			t.Errorf("a limit of %d tasks renews the credit to %d frames, want %d", limit, got, want)
+		}
+	}
+}

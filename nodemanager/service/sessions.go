@@ -250,10 +250,11 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 func (ss *sessionServer) welcome(s *session) {
 	var root [8]byte
 	_, _ = rand.Read(root[:]) // Read never returns an error.
-	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, creditCount
+	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, s.frameWindow()
 	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
 		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
-		Address: ss.cfg.Address, NodePid: int32(os.Getpid()), CreditBytes: creditWindow, CreditCount: creditCount, ItemCreditBytes: lifecycle.ItemWindow,
+		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
+		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, Locates: s.link != nil && s.link.locates,
 		Fences: s.link != nil && s.link.fenceable,
 		Limits: &mobulav1.Limits{
