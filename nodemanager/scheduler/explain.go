@@ -142,6 +142,18 @@ func (j *Job) AtStartLimit(s *Scheduler) (finished uint64, waits bool) {
 	return s.startsFinished, waits
 }
 
+// AtWorkerLimit reports whether the node has the resources for another task of the class, but MaxWorkers or MaxZeroResourceLanes forbids
+// it. The class needs no queued task.
+func (c *Class) AtWorkerLimit(s *Scheduler) bool {
+	if c.infeasible || c.job.gone {
+		return false
+	}
+	if c.spec.Shape.Empty() && c.running >= s.cfg.MaxZeroResourceLanes {
+		return true
+	}
+	return s.atWorkerLimit() && s.idle.n == 0 && c.group.pick() == nil && s.fits(c)
+}
+
 // holders lists the classes that hold some of a column, grouped by job, oldest job first.
 func (s *Scheduler) holders(of []*resource.Ledger, c resource.Column) []Holder {
 	var holders []Holder

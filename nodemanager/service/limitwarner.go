@@ -75,6 +75,9 @@ func (lw *limitWarner) run() {
 // check takes one look, and sends the warnings that are due.
 func (lw *limitWarner) check() {
 	found := lw.find()
+	for j := range lw.jobs.values() {
+		j.workers.peerWaits = false
+	}
 	for w, sample := range lw.waits {
 		if progress, waits := found[w]; w.job.Ended() || sample.checks < waitChecks && (!waits || progress != sample.progress) {
 			delete(lw.waits, w)
@@ -126,7 +129,7 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 			found[limitWait{j, limitStarts}] = finished
 		}
 		switch lacks, atLimit := lw.sched.LacksWorker(j.sched); {
-		case atLimit:
+		case atLimit || j.workers.peerWaits:
 			found[limitWait{j, limitWorkers}] = 0
 		case lacks && j.workers.launchError != nil:
 			found[limitWait{j, limitProcesses}] = 0

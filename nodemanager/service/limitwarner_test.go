@@ -124,3 +124,30 @@ func (p *peer) warnedOfLimit(limit string) {
 		p.t.Errorf("the warning is %q, want %q in it", got, limit)
 	}
 }
+
+func TestAWaitForTheWorkerLimitOfAnotherNodeIsReported(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, func(_, there *Config) {
+		fourCPUs(there)
+		there.Resources.Custom, there.Scheduler.MaxWorkers = map[string]int64{"far": 2 * unit}, 1
+	})
+	d := here.driver()
+	f := d.template(aFunction, only("far"), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }))
+	d.submit(f)
+	there.worker().execute()
+	there.look(waitChecks)
+	d.silence()
+	d.submit(f)
+	for range waitChecks {
+		wait.UntilMet(t, func() (unmet string) {
+			there.locked(func(n *Node) {
+				if len(n.limitWarner.find()) == 0 {
+					unmet = "nothing waits"
+				}
+			})
+			return unmet
+		})
+		there.look(1)
+	}
+	d.warnedOfLimit("--max-workers")
+}

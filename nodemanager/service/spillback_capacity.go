@@ -110,6 +110,8 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		}
 		if m.GetRecall() {
 			sb.onRecall(s, t)
+		} else if t.class != nil && t.refused == nil && len(t.routing.targets) == 0 && t.class.AtWorkerLimit(sb.sched) {
+			t.job.workers.peerWaits = true // The peer repeats its request for as long as its tasks wait.
 		}
 		sb.reportCapacity(s, t, true)
 		return nil

@@ -102,6 +102,7 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 				c.adjustLimits = extra.adjustLimits
 			}
 			c.Scheduler.OverdueCheckNs = cmp.Or(extra.Scheduler.OverdueCheckNs, c.Scheduler.OverdueCheckNs)
+			c.Scheduler.MaxWorkers, c.Resources.CPUs = extra.Scheduler.MaxWorkers, cmp.Or(extra.Resources.CPUs, c.Resources.CPUs)
 			maps.Copy(c.Resources.Custom, extra.Resources.Custom)
 		})
 	}
