@@ -36,7 +36,6 @@ type job struct {
 
 	code      jobCode
 	budget    jobBudget
-	progress  jobProgress
 	workers   jobWorkers
 	templates jobTemplates
 	spillback jobSpillback
@@ -66,6 +65,7 @@ type jobBudget struct {
 	starved       []*session // drivers and peers that wait for room in the budget
 
 	starvedWorkers []*session // workers that wait for room in the reserve
+	progress       jobProgress
 }
 
 // jobProgress counts the events by which limitWarner tells a series of short waits from one long wait.

@@ -103,19 +103,19 @@ func (lw *limitWarner) find() map[limitWait]uint64 {
 	found := make(map[limitWait]uint64)
 	for _, s := range lw.loop.allSessions() {
 		if s.job != nil && lw.store.Waiting(objectstore.Session(s.id)) > 0 {
-			found[limitWait{s.job, limitStore}] = s.job.progress.grants
+			found[limitWait{s.job, limitStore}] = s.job.budget.progress.grants
 		}
 		switch f := &s.flow; {
 		case !f.starved || f.receivedBytes+wire.MaxPayload <= f.grantedBytes && f.receivedCount < f.grantedCount:
 		case s.worker == nil && s.job.budget.tasks >= s.job.budget.maxTasks, s.job.budget.tasks >= s.job.budget.maxTasksWithReserve():
 			found[limitWait{s.job, limitJobTasks}] = 0
 		default:
-			found[limitWait{s.job, limitJobBytes}] = s.job.progress.moved
+			found[limitWait{s.job, limitJobBytes}] = s.job.budget.progress.moved
 		}
 	}
 	for _, j := range lw.locations.jobsAwaitingRoom() {
 		if j != nil {
-			found[limitWait{j, limitStore}] = j.progress.grants
+			found[limitWait{j, limitStore}] = j.budget.progress.grants
 		}
 	}
 	for j, since := range lw.envs.queuedSince() {

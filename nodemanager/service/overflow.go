@@ -234,7 +234,7 @@ func (ov *overflowStore) commit(values []queuedValue, block segment.Block) error
 			v.Residence, v.Encoded = ownership.Moved, nil
 			ov.places[v] = batchPlace{batch: b, offset: offset, sum: q.sum}
 			b.live++
-			q.job.progress.moved++
+			q.job.budget.progress.moved++
 			q.job.refundValue(len(q.encoded))
 			ov.jobs.resumeCredit(q.job)
 		}

@@ -324,7 +324,7 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 	switch e.Kind {
 	case objectstore.Granted:
 		if s != nil && s.job != nil {
-			s.job.progress.grants++
+			s.job.budget.progress.grants++
 		}
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, sd.grant(s, e))
 	case objectstore.Refused:
