@@ -40,7 +40,8 @@ func openRelayedHandle(t *testing.T) *relayedHandle {
 func (c *relayedHandle) construct() (*peer, *mobulav1.Execute) {
 	c.worker("middle").done(c.argument, "argument")
 	host := c.nodes["third"].worker()
-	return host, host.executes(c.actor)
+	execute := host.executes(c.actor)
+	return host, execute
 }
 
 // dropHandle releases the last handle, and checks that all nodes free it while the job still runs.
