@@ -93,6 +93,10 @@ func newLimits(cfg Config) limits {
 }
 
 // nodeRef identifies this epoch of the node.
+//
+// It is not inlined, because its many copies would enlarge every user's program.
+//
+//go:noinline
 func (sh *shared) nodeRef() *mobulav1.NodeRef {
 	return &mobulav1.NodeRef{NodeId: sh.id[:], Epoch: sh.cfg.Epoch}
 }
@@ -164,6 +168,10 @@ func newSeed() ownership.Seed {
 }
 
 // transferClient returns a client that pulls bytes from another node.
+//
+// It is not inlined, because its many copies would enlarge every user's program.
+//
+//go:noinline
 func (sh *shared) transferClient(node id.Node, address string) *transfer.Client {
 	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
 		return sh.cfg.Network.Dial(ctx, node, address, ProtocolBulk)
@@ -171,6 +179,10 @@ func (sh *shared) transferClient(node id.Node, address string) *transfer.Client 
 }
 
 // stateDialer returns the function that connects to the state API of a peer, or nil if the node is not in a cluster.
+//
+// It is not inlined, because its many copies would enlarge every user's program.
+//
+//go:noinline
 func (sh *shared) stateDialer() stateapi.Dialer {
 	if sh.cfg.Network == nil {
 		return nil

@@ -41,6 +41,9 @@ type extras struct {
 	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
 }
 
+// newExtras is not inlined, because its many copies would enlarge every user's program.
+//
+//go:noinline
 func newExtras() *lifecycle.Extra {
 	x := new(extras)
 	x.Record = x
