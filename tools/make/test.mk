@@ -108,7 +108,7 @@ install-test: python ## Run the conformance suite against the wheel in a plain e
 
 .PHONY: conda-test
 conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
-	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/test_first_program.py tests/test_lazy_annotations.py tests/test_zygote.py
+	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/test_first_program.py tests/test_lazy_annotations.py tests/test_locks.py tests/test_zygote.py
 
 .PHONY: libraries-test
 libraries-test: python .venv-libraries/built .bin/minio.built ## Run the tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.

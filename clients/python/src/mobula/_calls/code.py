@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import threading
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
 from mobula import _values
 from mobula._calls.refs import ObjectRef
+from mobula._wire.locks import Lock
 
 if TYPE_CHECKING:
     from mobula._gen import task_pb2
@@ -23,7 +23,7 @@ class Definitions:
     """The functions and classes that this process has put, by content, for one session."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = Lock()
         self._session: Session | None = None
         self._by_content: WeakValueDictionary[bytes, ObjectRef[Any]] = WeakValueDictionary()  # guarded by _lock
 

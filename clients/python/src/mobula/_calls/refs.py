@@ -12,6 +12,7 @@ from mobula import _values
 from mobula._calls.ids import JobID, TaskID, check_id
 from mobula._session.process import process, session
 from mobula._wire.hot import Ref, make_refs
+from mobula._wire.locks import Lock
 
 if TYPE_CHECKING:
     import asyncio
@@ -176,7 +177,7 @@ class _Arrivals:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._thread = threading.get_ident()
-        self._lock = threading.Lock()
+        self._lock = Lock()
         self._ready: deque[tuple[ObjectRef[Any], asyncio.Future[Any]]] = deque()
         self._scheduled = False  # guarded by _lock
 
@@ -255,7 +256,7 @@ class _CallbackThread:
 
 
 _callback_thread: _CallbackThread | None = None
-_callback_thread_lock = threading.Lock()
+_callback_thread_lock = Lock()
 
 
 def _deliver(callback: Callable[[], None]) -> None:
@@ -271,7 +272,7 @@ def _deliver(callback: Callable[[], None]) -> None:
 
 def _after_fork() -> None:
     global _callback_thread, _callback_thread_lock
-    _callback_thread, _callback_thread_lock = None, threading.Lock()
+    _callback_thread, _callback_thread_lock = None, Lock()
     _foreign_loops.clear()
 
 

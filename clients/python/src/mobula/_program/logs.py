@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TextIO
 
+from mobula._wire.locks import Lock
 from mobula._worker.stdio import MARK
 
 if TYPE_CHECKING:
@@ -104,7 +105,7 @@ class Printer:
             deduplicate = "0" not in (os.environ.get("MOBULA_DEDUP_LOGS"), os.environ.get("RAY_DEDUP_LOGS"))
         self._dedup = {False: Deduplicator(), True: Deduplicator()} if deduplicate else {}
         self._sources: dict[tuple[int, bool], str] = {}
-        self._lock = threading.Lock()  # acquired directly: a Condition acquires it in Python code, where an interrupt would leave it held
+        self._lock = Lock()  # acquired directly: a Condition acquires it in Python code, where an interrupt would leave it held
         self._changed = threading.Condition(self._lock)
         self._pending: deque[session_pb2.Notice | bytes] = deque()  # notices, and encoded errors
         self._dropped = 0

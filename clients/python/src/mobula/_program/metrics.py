@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from mobula._session.process import process
+from mobula._wire.locks import Lock
 
 __all__: list[str] = []
 
@@ -33,7 +34,7 @@ class _Report:
         fcntl.flock(self._lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         self._worker = worker
         self._metrics = metrics
-        self._writing = threading.Lock()
+        self._writing = Lock()
         self.news = threading.Event()
         threading.Thread(target=self._run, name="mobula-metrics", daemon=True).start()
         atexit.register(self.write)

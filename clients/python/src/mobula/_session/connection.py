@@ -10,7 +10,6 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from threading import Lock
 from typing import TypeVar
 
 from google.protobuf.message import DecodeError
@@ -29,6 +28,7 @@ from mobula._wire import frames
 from mobula._wire.conn import Conn
 from mobula._wire.frames import Broken, ProtocolError, frame, interrupts
 from mobula._wire.hot import Core
+from mobula._wire.locks import Lock
 
 T = TypeVar("T")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.failures import Failures
@@ -28,6 +27,7 @@ from mobula._wire import frames, tags
 from mobula._wire.conn import Conn
 from mobula._wire.frames import HEADER, frame, varint
 from mobula._wire.hot import Core
+from mobula._wire.locks import Lock
 
 _ERROR = tags.VALUE_FORMAT + bytes((FORMAT_ERROR,))
 """The prefix of an encoded error value, which is its format field."""

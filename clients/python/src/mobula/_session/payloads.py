@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from functools import partial
-from threading import Lock
 from typing import TYPE_CHECKING
 
 from mobula._gen import value_pb2
 from mobula._session.shared_types import Stored
 from mobula._wire import frames
 from mobula._wire.hot import split_ids
+from mobula._wire.locks import Lock
 
 if TYPE_CHECKING:
     from mobula._session.connection import Connection

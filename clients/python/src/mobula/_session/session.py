@@ -10,7 +10,6 @@ import time
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
-from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
@@ -39,6 +38,7 @@ from mobula._session.waits import Waits
 from mobula._wire import frames, tags
 from mobula._wire.conn import Conn
 from mobula._wire.frames import frame, varint
+from mobula._wire.locks import Lock
 
 _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
 """The size limit for the arguments of a call. They must fit in one frame with the other fields."""

@@ -17,10 +17,11 @@ import select
 import socket
 import struct
 from collections import deque
-from threading import Lock, get_ident
+from threading import get_ident
 
 from mobula._wire.frames import FRAME_MAX, HEADER, HEADER_SIZE, Broken, ProtocolError, frame, interrupts
 from mobula._wire.hot import Pipe
+from mobula._wire.locks import Lock
 
 _READ_BYTES = 64 << 10
 _POLL_MAX_MS = 1_000_000.0
