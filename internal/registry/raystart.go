@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to the node's directory,
@@ -62,7 +64,7 @@ func RayStarts() []RayStart {
 			}
 		}
 	}
-	slices.SortFunc(starts, func(a, b RayStart) int { return strings.Compare(filepath.Base(b.link), filepath.Base(a.link)) })
+	smallsort.Func(starts, func(a, b RayStart) int { return strings.Compare(filepath.Base(b.link), filepath.Base(a.link)) })
 	return starts
 }
 

@@ -168,10 +168,6 @@ func newSeed() ownership.Seed {
 }
 
 // transferClient returns a client that pulls bytes from another node.
-//
-// It is not inlined, because its many copies would enlarge every user's program.
-//
-//go:noinline
 func (sh *shared) transferClient(node id.Node, address string) *transfer.Client {
 	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
 		return sh.cfg.Network.Dial(ctx, node, address, ProtocolBulk)
@@ -179,10 +175,6 @@ func (sh *shared) transferClient(node id.Node, address string) *transfer.Client 
 }
 
 // stateDialer returns the function that connects to the state API of a peer, or nil if the node is not in a cluster.
-//
-// It is not inlined, because its many copies would enlarge every user's program.
-//
-//go:noinline
 func (sh *shared) stateDialer() stateapi.Dialer {
 	if sh.cfg.Network == nil {
 		return nil

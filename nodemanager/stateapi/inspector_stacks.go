@@ -18,6 +18,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 	"github.com/mobula-dev/mobula/internal/stacks"
 )
 
@@ -71,7 +72,7 @@ func (in *Inspector) SampleStacks(ctx context.Context, r *mobulav1.SampleStacksR
 // mergeStacks merges the answers of the nodes, within the limits of one answer.
 func mergeStacks(parts []part[*mobulav1.SampleStacksResponse]) *mobulav1.SampleStacksResponse {
 	resp, p := new(mobulav1.SampleStacksResponse), new(profile)
-	slices.SortFunc(parts, func(a, b part[*mobulav1.SampleStacksResponse]) int { return slices.Compare(a.node[:], b.node[:]) })
+	smallsort.Func(parts, func(a, b part[*mobulav1.SampleStacksResponse]) int { return slices.Compare(a.node[:], b.node[:]) })
 	size := 0
 	for _, part := range parts {
 		resp.Workers, resp.Truncated = append(resp.Workers, part.answer.GetWorkers()...), resp.Truncated || part.answer.GetTruncated()

@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"unicode"
 	"unicode/utf8"
 	"unsafe"
+
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // field is one field of a struct as it is sent.
@@ -68,7 +69,7 @@ func (c *compiler) structure(pl *plan) *TypeError {
 	if len(b.fields) == 0 && len(b.hidden) > 0 && !b.ignores {
 		return unsendable("it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler")
 	}
-	slices.SortFunc(b.fields, func(x, y field) int { return bytes.Compare(x.key, y.key) })
+	smallsort.Func(b.fields, func(x, y field) int { return bytes.Compare(x.key, y.key) })
 	byName := fieldIndex{exact: make(map[string]int, len(b.fields)), folded: make(map[string]int, len(b.fields))}
 	optional := false
 	for i, f := range b.fields {
