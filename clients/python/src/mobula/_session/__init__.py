@@ -36,4 +36,8 @@ append ids to `_released`, and the next thread that holds the lock processes the
 A signal handler may raise an exception in the main thread wherever Python checks for signals: after a call and at the end of a loop iteration (see
 `_wire/conn.py`). The comments call such an exception an interrupt. Each state change is therefore a sequence of plain assignments that ends in one
 append, and handling a frame twice is harmless.
+
+Since Python 3.13, a conditional jump back to the start of a loop is not protected by the enclosing `with` or `try`. An interrupt there would skip
+the release of a lock. So such a loop is in a function of its own, or it is a `for` or `while True` whose last statement is not an `if`.
+`tests/test_locks.py` checks the bytecode.
 """

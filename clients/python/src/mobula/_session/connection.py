@@ -194,26 +194,30 @@ class Connection(Objects):
             if release_cpu and self.role == session_pb2.ROLE_WORKER:
                 self.work.release_cpu(waiter)
             self.flush()
-            while waiter.need > 0:
-                with self._lock:
-                    if waiter.need <= 0:
-                        return True
-                    lead = self._leader is None
-                    if lead:
-                        self._leader = waiter
-                    else:
-                        waiter.parked = True
-                        self._followers[waiter] = None
-                        self._batching.interrupt()
-                if not (self._lead(waiter, deadline) if lead else self._follow(waiter, deadline)):
-                    return waiter.need <= 0
-            return True
+            return self._lead_or_follow(waiter, deadline)
         finally:
             if self._leader is waiter:  # reset before any call: after an interrupt there, no thread could become the leader
                 self._leader = None
                 self._pass_on()
             if waiter.blocked_task is not None:
                 self.work.reclaim_cpu(waiter.blocked_task)
+
+    def _lead_or_follow(self, waiter: Waiter, deadline: float | None) -> bool:
+        """Waits like `wait_for`, and may leave the waiter as the leader."""
+        while waiter.need > 0:
+            with self._lock:
+                if waiter.need <= 0:
+                    return True
+                lead = self._leader is None
+                if lead:
+                    self._leader = waiter
+                else:
+                    waiter.parked = True
+                    self._followers[waiter] = None
+                    self._batching.interrupt()
+            if not (self._lead(waiter, deadline) if lead else self._follow(waiter, deadline)):
+                return waiter.need <= 0
+        return True
 
     def _follow(self, waiter: Waiter, deadline: float | None) -> bool:
         """Parks until the waiter is woken or it is time to check for a leader. Returns False if the deadline passes first."""

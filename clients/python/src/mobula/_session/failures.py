@@ -47,11 +47,15 @@ class Failures:
         """Records that the errors of these objects were seen or will be seen, so they are not reported."""
         if self._report is None:
             return
-        handled, values = self._handled, self._values
         with self._objects.lock:
-            for oid in ids:
-                self._unseen.pop(oid, None)
-                if not values.get(oid):
-                    handled[oid] = None
-                    if len(handled) > _HANDLED_MAX:
-                        del handled[next(iter(handled))]
+            self._mark_handled(ids)
+
+    def _mark_handled(self, ids: Iterable[bytes]) -> None:
+        """Implements `handled`. Needs the lock."""
+        handled, values = self._handled, self._values
+        for oid in ids:
+            self._unseen.pop(oid, None)
+            if not values.get(oid):
+                handled[oid] = None
+                if len(handled) > _HANDLED_MAX:
+                    del handled[next(iter(handled))]

@@ -181,13 +181,17 @@ class Objects(Core):
     def unpark(self, waiter: Waiter, keys: Iterable[bytes]) -> None:
         """Removes a waiter from the keys for which it is still registered."""
         with self._lock:
-            parked = self._parked
-            for key in keys:
-                waiters = parked.get(key)
-                if waiters is not None and waiter in waiters:
-                    waiters.remove(waiter)
-                    if not waiters:
-                        del parked[key]
+            self._unpark(waiter, keys)
+
+    def _unpark(self, waiter: Waiter, keys: Iterable[bytes]) -> None:
+        """Implements `unpark`. Needs the lock."""
+        parked = self._parked
+        for key in keys:
+            waiters = parked.get(key)
+            if waiters is not None and waiter in waiters:
+                waiters.remove(waiter)
+                if not waiters:
+                    del parked[key]
 
     def call_when(self, key: bytes, callback: Callable[[bytes], object]) -> None:
         """Registers a callback for the same events as `park`. Needs the lock."""
@@ -207,25 +211,29 @@ class Objects(Core):
 
     def ask(self, ids: Iterable[bytes], want_value: bool) -> None:
         """Requests the values of objects, or only their readiness, unless they are known or already requested."""
-        asked, values, want = self._asked, self._values, []
         with self._lock:
-            for oid in ids:
-                value = values.get(oid, self)
-                if value is self:
-                    if self._ended is None:
-                        values[oid] = PENDING
-                        self._unheld.add(oid)
-                        want.append(oid)
-                    else:
-                        values[oid] = self._lost()
-                        self._unheld.add(oid)
-                elif value is UNASKED:
+            self._request(ids, want_value)
+
+    def _request(self, ids: Iterable[bytes], want_value: bool) -> None:
+        """Implements `ask`. Needs the lock."""
+        asked, values, want = self._asked, self._values, []
+        for oid in ids:
+            value = values.get(oid, self)
+            if value is self:
+                if self._ended is None:
                     values[oid] = PENDING
+                    self._unheld.add(oid)
                     want.append(oid)
-                elif want_value and (value == READY or asked.get(oid) is False) and asked.get(oid) is not True and not value:
-                    want.append(oid)
-            if want:
-                self._append_get(want, want_value)
+                else:
+                    values[oid] = self._lost()
+                    self._unheld.add(oid)
+            elif value is UNASKED:
+                values[oid] = PENDING
+                want.append(oid)
+            elif want_value and (value == READY or asked.get(oid) is False) and asked.get(oid) is not True and not value:
+                want.append(oid)
+        if want:
+            self._append_get(want, want_value)
 
     def _append_get(self, ids: list[bytes], want_value: bool) -> None:
         """Appends Get frames for the objects. Needs the lock."""
@@ -248,10 +256,9 @@ class Objects(Core):
         """Drops the values of objects that were fetched without a hold."""
         if self._unheld:
             with self._lock:
-                for oid in self._unheld.intersection(ids):
-                    if self._values.get(oid):
-                        self._unheld.discard(oid)
-                        del self._values[oid]
+                for oid in filter(self._values.get, self._unheld.intersection(ids)):
+                    self._unheld.discard(oid)
+                    del self._values[oid]
 
     # --- holds ------------------------------------------------------------------------------------------------------------------
     def holds(self, object_id: bytes) -> bool:
@@ -354,8 +361,9 @@ class Objects(Core):
         try:
             for oid in released[:]:
                 taken += 1
-                if self._drop(oid):
-                    gone.append(oid)
+                if not self._drop(oid):
+                    continue
+                gone.append(oid)
         finally:  # If a signal handler raises in the loop, the remaining ids stay for the next call.
             del released[:taken]
             self.failures.drop(gone)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from itertools import filterfalse
 from typing import TYPE_CHECKING
 
 from mobula._session.shared_types import ASKED_MAX, PENDING, UNASKED, Waiter, asked_for
@@ -41,7 +42,7 @@ class Waits:
         connection.ask([oid for oid, is_ready in zip(ids, ready, strict=True) if not is_ready], False)
         waiter = Waiter()
         with connection.lock:
-            pending = [oid for oid in ids if values.get(oid) is PENDING]
+            pending = self._pending(ids)
             waiter.need = count - (len(ids) - len(pending))
             if waiter.need > 0:
                 waiter.asked = asked_for(pending, waiter.need)
@@ -53,6 +54,10 @@ class Waits:
             finally:
                 connection.unpark(waiter, pending)
         return [values.get(oid) is not PENDING for oid in ids]
+
+    def _pending(self, ids: Sequence[bytes]) -> list[bytes]:
+        values = self._values
+        return [oid for oid in ids if values.get(oid) is PENDING]
 
     def has_come(self, awaited: bytes | Stream) -> bool:
         """Reports whether a requested object is ready, or whether a stream has an item to take or has ended."""
@@ -108,15 +113,14 @@ class Waits:
         waiter = standing[1]
         try:
             if new:
-                connection.ask([oid for oid in ids if not values.get(oid)], False)
+                connection.ask(filterfalse(values.get, ids), False)
                 with connection.lock:
-                    for oid in ids:
-                        if values.get(oid) is PENDING:
-                            connection.park(waiter, oid)
+                    for oid in self._pending(ids):
+                        connection.park(waiter, oid)
             waiter.blocked_task = None
             with connection.lock:
                 waiter.need = count - len(first_ready(values, ids, count))
-                waiter.asked = asked_for([oid for oid in ids if values.get(oid) is PENDING], waiter.need) if len(ids) <= ASKED_MAX else b""
+                waiter.asked = asked_for(self._pending(ids), waiter.need) if len(ids) <= ASKED_MAX else b""
             if waiter.need > 0:
                 connection.wait_for(waiter, deadline)
         except BaseException:

@@ -154,7 +154,9 @@ class Conn(Pipe):
         with self._write_lock:
             self._writer = me
             try:
-                while self._fill_tail():
+                while True:
+                    if not self._fill_tail():
+                        break
                     self._send_tail()
             finally:
                 self._writer = 0
@@ -175,7 +177,7 @@ class Conn(Pipe):
             if files:
                 count, fd = (1, files[0][1]) if files[0][0] == 0 else (files[0][0], None)
             tail, out = memoryview(b"".join(out[:count])), out[count:]
-            files = [(index - count, fd) for index, fd in files if index >= count]
+            files = [(index - count, fd) for index, fd in (files if fd is None else files[1:])]
             self._tail, self._tail_file, self.out, self._files_out = tail, fd, out, files
             self.out_bytes = 0
         return True

@@ -200,7 +200,9 @@ class Core:
         values, pending, parked = self._values, self._pending, self._parked
         consumed = 0
         try:
-            while end - at >= HEADER_SIZE:
+            while True:
+                if end - at < HEADER_SIZE:
+                    break
                 size, kind, zero = _unpack_header(data, at)
                 start = at + HEADER_SIZE
                 stop = start + size
@@ -218,7 +220,9 @@ class Core:
                 b = data[start + 1]
                 start += 2
                 sequence, shift = b & 127, 7
-                while b > 127:
+                while True:
+                    if b < 128:
+                        break
                     b = data[start]
                     start += 1
                     sequence |= (b & 127) << shift
@@ -228,14 +232,14 @@ class Core:
                     length = data[start + 1]
                     start += 2
                     if length > 127:
-                        length, shift = length & 127, 7
+                        b, length, shift = length, length & 127, 7
                         while True:
+                            if b < 128:
+                                break
                             b = data[start]
                             start += 1
                             length |= (b & 127) << shift
                             shift += 7
-                            if b < 128:
-                                break
                     if start + length != stop:
                         raise ProtocolError("a result has something after its value")
                     if length > 1 and data[start] == 8 and data[start + 1] == 3:  # an error, which is rare
@@ -291,7 +295,9 @@ class Core:
                     self._leader = me
             if self._leader is me:
                 self.flush()
-                while object_id in values and values[object_id] is None:
+                while True:
+                    if object_id not in values or values[object_id] is not None:
+                        break
                     self._read(None)
         finally:
             if self._leader is me:
@@ -310,7 +316,9 @@ class Core:
                     self._leader = inbox
             if self._leader is inbox:
                 self.flush()
-                while not inbox and self._ended is None:
+                while True:
+                    if inbox or self._ended is not None:
+                        break
                     self._read(None)
         finally:
             if self._leader is inbox:

@@ -222,7 +222,7 @@ class RemoteStore:
             return
         session.flush()
         with session.lock:
-            self._downloads = {oid: download for oid, download in self._downloads.items() if session.has_value(oid)}
+            self._downloads = {oid: self._downloads[oid] for oid in filter(session.has_value, self._downloads)}
             if wanted:
                 for oid in self._pinned - self._downloads.keys():
                     session.forget_place(oid)

@@ -211,9 +211,10 @@ class Store:
                     if not answer:
                         waiter = Waiter()
                         self._asking[number] = waiter, answer
-                if answer:
-                    self._add(answer[0], claim)
-                    return
+                if not answer:
+                    continue
+                self._add(answer[0], claim)
+                return
         finally:
             with session.lock:
                 if self._asking.pop(number, None) is not None and not session.closed:
