@@ -93,10 +93,34 @@ def hooked(monkeypatch: pytest.MonkeyPatch) -> None:
     _hook.install()
 
 
+def test_the_private_names_of_llm_frameworks_work(binary: str, tmp_path: Path) -> None:
+    program = """
+import pathlib, subprocess, sys, ray
+import ray.util.accelerators.accelerators as accelerators
+from ray.dashboard.modules.metrics import install_and_start_prometheus as prometheus
+from ray.scripts.scripts import memory_summary
+
+ray.init("local", num_cpus=1)
+assert ray._private.runtime_env.constants.RAY_JOB_CONFIG_JSON_ENV_VAR == "RAY_JOB_CONFIG_JSON_ENV_VAR"
+assert ray.get(ray.remote(lambda: accelerators.NVIDIA_H100).remote()) == "H100"
+assert "Plasma memory usage" in memory_summary(stats_only=True, num_entries=5)
+[node] = ray.state.total_resources_per_node()
+address = ray.get(ray.remote(lambda: ray._private.worker.global_worker.gcs_client.address).remote())
+subprocess.run([sys.executable, "-c", f"import ray; ray.init({address!r}); assert ray.nodes()[0]['NodeID'] == {node!r}"], check=True)
+
+assert prometheus.get_prometheus_download_url("linux", "arm64", "3.1.0").endswith("/v3.1.0/prometheus-3.1.0.linux-arm64.tar.gz")
+source, copy = pathlib.Path(__file__).with_name("source"), pathlib.Path(__file__).with_name("copy")
+assert not prometheus.download_file(source.as_uri(), str(copy)) and not copy.exists()
+source.write_text("content")
+assert prometheus.download_file(source.as_uri(), str(copy)) and copy.read_text() == "content"
+"""
+    on_mobula(program, tmp_path)
+
+
 def test_what_is_missing_says_so(tmp_path: Path) -> None:
     program = """
 import importlib.util, ray
-for name in ("ray.workflow", "ray.dashboard", "ray.util.nothing", "mobula.ray.llm"):
+for name in ("ray.workflow", "ray.dashboard.head", "ray.util.nothing", "mobula.ray.llm"):
     assert importlib.util.find_spec(name) is None, name
     try:
         __import__(name)
@@ -113,7 +137,7 @@ except ImportError as error:
 """
     assert on_mobula(program, tmp_path).splitlines() == [
         "ray.workflow | ray.workflow is not part of this version of Mobula",
-        "ray.dashboard | ray.dashboard is not part of this version of Mobula",
+        "ray.dashboard.head | ray.dashboard.head is not part of this version of Mobula",
         "ray.util.nothing | ray.util.nothing is not part of this version of Mobula",
         "ray.llm | ray.llm is not part of this version of Mobula",
         "ray.nothing is not part of this version of Mobula",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from types import SimpleNamespace
 from typing import Any
 
 from mobula import exceptions
@@ -107,6 +108,12 @@ class _Worker:
         """The node that this process speaks to."""
         self.check_connected()
         return Node()
+
+    @property
+    def gcs_client(self) -> Any:
+        """An object whose ``address`` lets another driver connect to this cluster."""
+        self.check_connected()
+        return SimpleNamespace(address=get_runtime_context().gcs_address)
 
     def check_connected(self) -> None:
         """Raises RaySystemError when this process has no session."""

@@ -84,10 +84,12 @@ def missing(name: str) -> str:
 
 
 def fall_back(name: str) -> ModuleType:
-    """Answers for an attribute of a package (such as "ray.util.timer") that Mobula lacks: with the bridge's module, or by AttributeError."""
+    """Answers for an attribute of a package (such as "ray.util.timer") with a module of the bridge or of ``_frameworks``, or by AttributeError."""
     attribute = name.rpartition(".")[2]
     if _bridged() and not attribute.startswith("__") and _find(name):
         return importlib.import_module(name)
+    if not attribute.startswith("_") and _for_frameworks(name):
+        return importlib.import_module(f"mobula.{name}")
     raise AttributeError(missing(name), name=attribute) from None
 
 
@@ -111,7 +113,8 @@ class _Missing(MetaPathFinder):
 
     def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
         if fullname.startswith(_HOME + "."):
-            return refuse(fullname.removeprefix("mobula."))
+            name = fullname.removeprefix("mobula.")
+            return _for_frameworks(name) or refuse(name)
         return None
 
 
@@ -130,6 +133,12 @@ class Alias(Loader):
 
     def exec_module(self, module: ModuleType) -> None:
         module.__spec__ = self._spec  # importlib has put the alias's there
+
+
+def _for_frameworks(name: str) -> ModuleSpec | None:
+    from mobula.ray._frameworks import find
+
+    return find(name)
 
 
 def _find(name: str) -> ModuleSpec | None:

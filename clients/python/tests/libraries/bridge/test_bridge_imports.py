@@ -16,6 +16,8 @@ WHEEL = {
     "ray/_version.py": "version = '9.1.0'",
     "ray/_private/log.py": "def generate_logging_config(): pass",
     "ray/_common/tls_utils.py": "add_port_to_grpc_server = None",
+    "ray/_common/usage/__init__.py": "",
+    "ray/scripts/__init__.py": "",
     "ray/util/timer.py": "",
     "ray/tune/__init__.py": "from ray._raylet import CoreWorker\nfrom .tuner import Tuner",
     "ray/tune/tuner.py": "class Tuner: pass",
@@ -106,6 +108,25 @@ worker.global_worker.core_worker.add_object_out_of_scope_callback(ref, freed.put
 assert freed.empty()
 ref = ref.binary()
 assert freed.get(timeout=60) == ref
+""")
+
+
+def test_what_llm_frameworks_ask_of_the_core(bridged):
+    bridged("""
+import socket, ray
+from ray._common.usage.usage_lib import get_hardware_usages_to_report
+from ray.experimental import internal_kv
+from ray.scripts.scripts import memory_summary
+from ray.util.collective.collective import get_address_and_port
+assert internal_kv.internal_kv_get_gcs_client() is None
+ray.init(num_cpus=1, labels={"ray.io/accelerator-type": "L4"})
+client = internal_kv.internal_kv_get_gcs_client()
+client.internal_kv_put(b"key", b"value")
+assert internal_kv._internal_kv_get(b"key") == b"value" and client.address == ray.get_runtime_context().gcs_address
+assert get_hardware_usages_to_report(client) == ["L4"] and "Plasma" in memory_summary(stats_only=True)
+host, port = get_address_and_port()
+assert host == ray.util.get_node_ip_address()
+socket.socket().bind(("127.0.0.1", port))
 """)
 
 

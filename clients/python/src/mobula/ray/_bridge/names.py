@@ -11,7 +11,7 @@ import cloudpickle
 
 from mobula._calls.options import UNITS
 from mobula._session.process import process
-from mobula.ray import _hook
+from mobula.ray import _frameworks, _hook
 from mobula.ray._bridge import cluster, loopback, series, streams, wheel, worker
 
 Names = Mapping[str, object]
@@ -65,11 +65,13 @@ def _public_api(*args: object, **kwargs: object) -> object:
 REPLACED: dict[str, Names] = {
     "ray._common.usage.usage_lib": {
         "TagKey": _Tags(),
+        "get_hardware_usages_to_report": _frameworks.get_hardware_usages_to_report,
         "record_extra_usage_tag": _always(None),
         "record_library_usage": _always(None),
         "usage_stats_enabled": _always(False),
     },
     "ray._private.grpc_utils": {"create_grpc_server_with_interceptors": loopback.server, "init_grpc_channel": loopback.channel},
+    "ray.scripts.scripts": _frameworks.MODULES["ray.scripts.scripts"],
     "ray.util.client": {"ray": SimpleNamespace(is_connected=_always(False))},
     "ray.util.client.common": {"ClientObjectRef": _unusable("ray.util.client.common.ClientObjectRef")},
 }
@@ -118,8 +120,10 @@ _ADDED: dict[str, Names] = {
         "time_weighted_average_cython": series.average,
     },
     "ray.cloudpickle": {"dumps_debug": cloudpickle.dumps},
+    "ray.experimental.internal_kv": {"internal_kv_get_gcs_client": _frameworks.internal_kv_get_gcs_client},
     "ray.experimental.tqdm_ray": {"RAY_TQDM_MAGIC": "__ray_tqdm_magic_token__"},
     "ray.util": {"PublicAPI": _public_api},
+    "ray.util.collective.collective": {"get_address_and_port": _frameworks.get_address_and_port},
     "ray.util.pdb": _NO_DEBUGGER,
     "ray.util.placement_group": {"_valid_resource_shape": _fits, "validate_placement_group": _always(True)},  # it is checked when it is made
     "ray.util.rpdb": _NO_DEBUGGER,

@@ -17,6 +17,7 @@ from mobula import _values
 from mobula._calls.refs import _deliver
 from mobula._program import global_worker as core
 from mobula._values.pickling import reduce_bytecode
+from mobula.ray._bridge.cluster import GcsClient
 from mobula.ray._bridge.wheel import Partial
 from mobula.ray._private import state
 
@@ -93,6 +94,11 @@ class Worker(core._Worker, Partial):
         """The id of the actor in this process, or the nil id."""
         found = mobula.get_runtime_context().get_actor_id() if self.connected else None
         return mobula.ActorID.from_hex(found) if found else mobula.ActorID.nil()
+
+    @property
+    def gcs_client(self) -> GcsClient:
+        """The client of the cluster's tables."""
+        return GcsClient(super().gcs_client.address)
 
     @property
     def node(self) -> Any:
