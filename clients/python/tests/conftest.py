@@ -148,7 +148,7 @@ def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
                 warm.update(*(_WARM_IN_LIBRARIES.get(name, ()) for name in (request.path.parent.name, *used)))
                 variables = preload._QUIET
                 patch.setattr(preload, "used", lambda: "")
-            elif request.path.name != "test_third_party.py":
+            elif request.path.name not in ("test_third_party.py", "test_llm_frameworks.py"):
                 patch.setenv(preload.VARIABLE, "")
             patch.setattr(preload, "for_libraries", lambda: {**variables, preload.WARM_VARIABLE: ",".join(sorted(warm))})
         yield
