@@ -1054,7 +1054,11 @@ type NodeInfo struct {
 	// The drivers that are connected to it.
 	Drivers uint32 `protobuf:"varint,8,opt,name=drivers,proto3" json:"drivers,omitempty"`
 	// How many attempts its workers have returned. If the number has not changed, no task has finished on the node.
-	Attempts      uint64 `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Attempts uint64 `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// The port on which it serves metrics, or 0. This field and the next are set whenever store is. Older nodes set neither.
+	MetricsPort uint32 `protobuf:"varint,10,opt,name=metrics_port,json=metricsPort,proto3" json:"metrics_port,omitempty"`
+	// The highest limit that its environment allows for a listing of Ray's state API.
+	ListingLimit  uint32 `protobuf:"varint,11,opt,name=listing_limit,json=listingLimit,proto3" json:"listing_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1148,6 +1152,20 @@ func (x *NodeInfo) GetDrivers() uint32 {
 func (x *NodeInfo) GetAttempts() uint64 {
 	if x != nil {
 		return x.Attempts
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetMetricsPort() uint32 {
+	if x != nil {
+		return x.MetricsPort
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetListingLimit() uint32 {
+	if x != nil {
+		return x.ListingLimit
 	}
 	return 0
 }
@@ -5257,7 +5275,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\tR\bspillDir\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\v \x01(\x04R\tsentBytes\x12%\n" +
-	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xcb\x02\n" +
+	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\x93\x03\n" +
 	"\bNodeInfo\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordR\x06record\x124\n" +
 	"\tresources\x18\x02 \x03(\v2\x16.mobula.v1.ResourceUseR\tresources\x12)\n" +
@@ -5267,7 +5285,10 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x0eclock_ahead_ns\x18\x06 \x01(\x03R\fclockAheadNs\x12\x17\n" +
 	"\x04busy\x18\a \x01(\bH\x00R\x04busy\x88\x01\x01\x12\x18\n" +
 	"\adrivers\x18\b \x01(\rR\adrivers\x12\x1a\n" +
-	"\battempts\x18\t \x01(\x04R\battemptsB\a\n" +
+	"\battempts\x18\t \x01(\x04R\battempts\x12!\n" +
+	"\fmetrics_port\x18\n" +
+	" \x01(\rR\vmetricsPort\x12#\n" +
+	"\rlisting_limit\x18\v \x01(\rR\flistingLimitB\a\n" +
 	"\x05_busy\"X\n" +
 	"\n" +
 	"TaskCounts\x12\x18\n" +

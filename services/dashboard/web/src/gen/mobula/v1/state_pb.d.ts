@@ -431,6 +431,20 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
    * @generated from field: uint64 attempts = 9;
    */
   attempts: bigint;
+
+  /**
+   * The port on which it serves metrics, or 0. This field and the next are set whenever store is. Older nodes set neither.
+   *
+   * @generated from field: uint32 metrics_port = 10;
+   */
+  metricsPort: number;
+
+  /**
+   * The highest limit that its environment allows for a listing of Ray's state API.
+   *
+   * @generated from field: uint32 listing_limit = 11;
+   */
+  listingLimit: number;
 };
 
 /**
@@ -502,6 +516,20 @@ export declare type NodeInfoJson = {
    * @generated from field: uint64 attempts = 9;
    */
   attempts?: string;
+
+  /**
+   * The port on which it serves metrics, or 0. This field and the next are set whenever store is. Older nodes set neither.
+   *
+   * @generated from field: uint32 metrics_port = 10;
+   */
+  metricsPort?: number;
+
+  /**
+   * The highest limit that its environment allows for a listing of Ray's state API.
+   *
+   * @generated from field: uint32 listing_limit = 11;
+   */
+  listingLimit?: number;
 };
 
 /**
