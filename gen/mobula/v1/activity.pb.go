@@ -1041,7 +1041,7 @@ type Demand struct {
 	NodeId []byte `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The strategy of placement groups; not set for tasks and actors.
 	Strategy PlacementGroupStrategy `protobuf:"varint,9,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
-	// The bundles of each placement group that have no node yet. Only their resources and count are set.
+	// The bundles of each placement group that have no node yet. Only their resources, count and label_selector are set.
 	Bundles       []*Demand `protobuf:"bytes,10,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

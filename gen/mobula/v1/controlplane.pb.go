@@ -2059,9 +2059,12 @@ type DetachedGroup struct {
 	// Its owner.
 	Owner *NodeRef `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The node of each bundle, 16 bytes each. It is empty until all bundles have been reserved.
-	BundleNodes   [][]byte `protobuf:"bytes,4,rep,name=bundle_nodes,json=bundleNodes,proto3" json:"bundle_nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BundleNodes [][]byte `protobuf:"bytes,4,rep,name=bundle_nodes,json=bundleNodes,proto3" json:"bundle_nodes,omitempty"`
+	// Set instead of request if a bundle has a label selector. An older node would ignore the selectors, and does not take over a group
+	// without a request.
+	RequestWithSelectors *CreatePlacementGroup `protobuf:"bytes,5,opt,name=request_with_selectors,json=requestWithSelectors,proto3" json:"request_with_selectors,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *DetachedGroup) Reset() {
@@ -2118,6 +2121,13 @@ func (x *DetachedGroup) GetOwner() *NodeRef {
 func (x *DetachedGroup) GetBundleNodes() [][]byte {
 	if x != nil {
 		return x.BundleNodes
+	}
+	return nil
+}
+
+func (x *DetachedGroup) GetRequestWithSelectors() *CreatePlacementGroup {
+	if x != nil {
+		return x.RequestWithSelectors
 	}
 	return nil
 }
@@ -6305,7 +6315,9 @@ type BeatRequest struct {
 	// Its free resources, by name as in NodeRecord.resources; at most 64. An amount is negative if the resource is oversubscribed.
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
 	// Tasks that wait there for resources or a worker.
-	Queued        uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
+	Queued uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
+	// The free units of each GPU that is partly used; at most 1,024. Older nodes leave it empty.
+	GpuFractions  []int64 `protobuf:"varint,4,rep,packed,name=gpu_fractions,json=gpuFractions,proto3" json:"gpu_fractions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6359,6 +6371,13 @@ func (x *BeatRequest) GetQueued() uint32 {
 		return x.Queued
 	}
 	return 0
+}
+
+func (x *BeatRequest) GetGpuFractions() []int64 {
+	if x != nil {
+		return x.GpuFractions
+	}
+	return nil
 }
 
 // BeatResponse answers it.
@@ -6722,7 +6741,9 @@ func (x *PlaceBundlesRequest) GetTaken() [][]byte {
 type BundleDemand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// By name as in NodeRecord.resources, each name once; at most 64.
-	Demand        []*Quantity `protobuf:"bytes,1,rep,name=demand,proto3" json:"demand,omitempty"`
+	Demand []*Quantity `protobuf:"bytes,1,rep,name=demand,proto3" json:"demand,omitempty"`
+	// Conditions on the labels of its node, with expressions as values; at most 64. A request has at most 1,024 different lists.
+	Labels        []*NodeLabel `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6764,6 +6785,13 @@ func (x *BundleDemand) GetDemand() []*Quantity {
 	return nil
 }
 
+func (x *BundleDemand) GetLabels() []*NodeLabel {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 // PlaceBundlesResponse has a place for every bundle, or for none.
 type PlaceBundlesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6773,7 +6801,9 @@ type PlaceBundlesResponse struct {
 	// Whether the bundles certainly cannot fit on the nodes that accept work, even if all were idle. A node that joins may change that.
 	Never bool `protobuf:"varint,2,opt,name=never,proto3" json:"never,omitempty"`
 	// A sentence that says why the bundles do not fit: which resources a bundle lacks, or how many nodes the group needs and how many exist.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Whether the request had conditions on labels, and they were applied. An older server ignores them.
+	LabelsApplied bool `protobuf:"varint,4,opt,name=labels_applied,json=labelsApplied,proto3" json:"labels_applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6827,6 +6857,13 @@ func (x *PlaceBundlesResponse) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *PlaceBundlesResponse) GetLabelsApplied() bool {
+	if x != nil {
+		return x.LabelsApplied
+	}
+	return false
 }
 
 // GetLoadsRequest asks what the nodes have free.
@@ -7335,12 +7372,13 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\btemplate\x18\x02 \x01(\fR\btemplate\x12\x16\n" +
 	"\x06submit\x18\x03 \x01(\fR\x06submit\x12\x12\n" +
 	"\x04puts\x18\x04 \x03(\fR\x04puts\x12\x1a\n" +
-	"\bborrowed\x18\x05 \x01(\fR\bborrowed\"\xb5\x01\n" +
+	"\bborrowed\x18\x05 \x01(\fR\bborrowed\"\x8c\x02\n" +
 	"\rDetachedGroup\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\arequest\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12(\n" +
 	"\x05owner\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x05owner\x12!\n" +
-	"\fbundle_nodes\x18\x04 \x03(\fR\vbundleNodes\"S\n" +
+	"\fbundle_nodes\x18\x04 \x03(\fR\vbundleNodes\x12U\n" +
+	"\x16request_with_selectors\x18\x05 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\x14requestWithSelectors\"S\n" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
@@ -7638,11 +7676,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x12\n" +
 	"\x04hash\x18\a \x01(\fR\x04hash\x12.\n" +
 	"\x06limits\x18\b \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\x12\x18\n" +
-	"\arecords\x18\t \x03(\x04R\arecords\"t\n" +
+	"\arecords\x18\t \x03(\x04R\arecords\"\x99\x01\n" +
 	"\vBeatRequest\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12'\n" +
 	"\x04free\x18\x02 \x03(\v2\x13.mobula.v1.QuantityR\x04free\x12\x16\n" +
-	"\x06queued\x18\x03 \x01(\rR\x06queued\"C\n" +
+	"\x06queued\x18\x03 \x01(\rR\x06queued\x12#\n" +
+	"\rgpu_fractions\x18\x04 \x03(\x03R\fgpuFractions\"C\n" +
 	"\fBeatResponse\x12\x19\n" +
 	"\blease_ns\x18\x01 \x01(\x03R\aleaseNs\x12\x18\n" +
 	"\aservers\x18\x02 \x03(\tR\aservers\"\xf7\x01\n" +
@@ -7666,13 +7705,15 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\abundles\x18\x02 \x03(\v2\x17.mobula.v1.BundleDemandR\abundles\x12=\n" +
 	"\bstrategy\x18\x03 \x01(\x0e2!.mobula.v1.PlacementGroupStrategyR\bstrategy\x12\x14\n" +
 	"\x05avoid\x18\x04 \x03(\fR\x05avoid\x12\x14\n" +
-	"\x05taken\x18\x05 \x03(\fR\x05taken\";\n" +
+	"\x05taken\x18\x05 \x03(\fR\x05taken\"i\n" +
 	"\fBundleDemand\x12+\n" +
-	"\x06demand\x18\x01 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\"k\n" +
+	"\x06demand\x18\x01 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\x12,\n" +
+	"\x06labels\x18\x02 \x03(\v2\x14.mobula.v1.NodeLabelR\x06labels\"\x92\x01\n" +
 	"\x14PlaceBundlesResponse\x12%\n" +
 	"\x05rooms\x18\x01 \x03(\v2\x0f.mobula.v1.RoomR\x05rooms\x12\x14\n" +
 	"\x05never\x18\x02 \x01(\bR\x05never\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x11\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12%\n" +
+	"\x0elabels_applied\x18\x04 \x01(\bR\rlabelsApplied\"\x11\n" +
 	"\x0fGetLoadsRequest\"=\n" +
 	"\x10GetLoadsResponse\x12)\n" +
 	"\x05loads\x18\x01 \x03(\v2\x13.mobula.v1.NodeLoadR\x05loads\"\x88\x01\n" +
@@ -7920,132 +7961,134 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	93,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
 	94,  // 25: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
 	12,  // 26: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	27,  // 27: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	28,  // 28: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	29,  // 29: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	30,  // 30: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	31,  // 31: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	32,  // 32: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	33,  // 33: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	34,  // 34: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	35,  // 35: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	36,  // 36: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	37,  // 37: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	38,  // 38: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	40,  // 39: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	41,  // 40: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	42,  // 41: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	44,  // 42: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	48,  // 43: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	49,  // 44: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	50,  // 45: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	51,  // 46: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	39,  // 47: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	12,  // 48: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 49: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	15,  // 50: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 51: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 52: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 53: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	93,  // 54: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 55: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 56: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 57: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 58: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 59: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 60: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	20,  // 61: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 62: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 63: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	25,  // 64: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 65: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	43,  // 66: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 67: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	45,  // 68: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	47,  // 69: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	46,  // 70: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	63,  // 71: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 72: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	43,  // 73: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 74: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	26,  // 75: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	52,  // 76: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	53,  // 77: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 78: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	57,  // 79: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	58,  // 80: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	59,  // 81: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	52,  // 82: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	43,  // 83: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	46,  // 84: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	62,  // 85: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 86: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	60,  // 87: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	61,  // 88: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	56,  // 89: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	64,  // 90: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	73,  // 91: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	53,  // 92: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	54,  // 93: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 94: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 95: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 96: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 97: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 98: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 99: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 100: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	73,  // 101: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 102: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 103: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 104: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 105: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	56,  // 106: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	43,  // 107: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 108: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 109: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 110: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 111: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	15,  // 112: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	82,  // 113: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 114: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 115: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	84,  // 116: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	95,  // 117: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 118: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	82,  // 119: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	88,  // 120: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 121: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 122: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 123: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	65,  // 124: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	67,  // 125: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	69,  // 126: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	71,  // 127: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	74,  // 128: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	76,  // 129: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	78,  // 130: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	80,  // 131: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	83,  // 132: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	86,  // 133: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	89,  // 134: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	91,  // 135: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	66,  // 136: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	68,  // 137: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	70,  // 138: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	72,  // 139: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	75,  // 140: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	77,  // 141: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	79,  // 142: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	81,  // 143: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	85,  // 144: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	87,  // 145: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	90,  // 146: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	92,  // 147: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	136, // [136:148] is the sub-list for method output_type
-	124, // [124:136] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	94,  // 27: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	27,  // 28: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	28,  // 29: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	29,  // 30: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	30,  // 31: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	31,  // 32: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	32,  // 33: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	33,  // 34: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	34,  // 35: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	35,  // 36: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	36,  // 37: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	37,  // 38: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	38,  // 39: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	40,  // 40: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	41,  // 41: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	42,  // 42: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	44,  // 43: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	48,  // 44: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	49,  // 45: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	50,  // 46: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	51,  // 47: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	39,  // 48: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	12,  // 49: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 50: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	15,  // 51: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 52: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 53: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 54: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	93,  // 55: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 56: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 57: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 58: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 59: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 60: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 61: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	20,  // 62: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 63: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 64: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	25,  // 65: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 66: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	43,  // 67: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 68: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	45,  // 69: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	47,  // 70: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	46,  // 71: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	63,  // 72: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 73: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	43,  // 74: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 75: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	26,  // 76: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	52,  // 77: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	53,  // 78: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 79: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	57,  // 80: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	58,  // 81: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	59,  // 82: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	52,  // 83: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	43,  // 84: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	46,  // 85: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	62,  // 86: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 87: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	60,  // 88: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	61,  // 89: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	56,  // 90: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	64,  // 91: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	73,  // 92: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	53,  // 93: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	54,  // 94: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 95: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 96: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 97: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 98: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 99: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 100: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 101: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	73,  // 102: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 103: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 104: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 105: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 106: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	56,  // 107: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	43,  // 108: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 109: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 110: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 111: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 112: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	15,  // 113: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	82,  // 114: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 115: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 116: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	84,  // 117: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	95,  // 118: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 119: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	15,  // 120: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	82,  // 121: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	88,  // 122: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 123: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 124: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 125: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	65,  // 126: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	67,  // 127: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	69,  // 128: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	71,  // 129: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	74,  // 130: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	76,  // 131: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	78,  // 132: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	80,  // 133: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	83,  // 134: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	86,  // 135: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	89,  // 136: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	91,  // 137: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	66,  // 138: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	68,  // 139: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	70,  // 140: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	72,  // 141: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	75,  // 142: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	77,  // 143: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	79,  // 144: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	81,  // 145: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	85,  // 146: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	87,  // 147: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	90,  // 148: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	92,  // 149: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	138, // [138:150] is the sub-list for method output_type
+	126, // [126:138] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }

@@ -1052,6 +1052,16 @@ func (m *DetachedGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RequestWithSelectors != nil {
+		size, err := m.RequestWithSelectors.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x2a
+	}
 	if len(m.BundleNodes) > 0 {
 		for iNdEx := len(m.BundleNodes) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.BundleNodes[iNdEx])
@@ -4476,6 +4486,27 @@ func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.GpuFractions) > 0 {
+		var pksize2 int
+		for _, num := range m.GpuFractions {
+			pksize2 += varintSize(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num1 := range m.GpuFractions {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = writeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x22
+	}
 	if m.Queued != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Queued))
 		i--
@@ -4805,6 +4836,18 @@ func (m *BundleDemand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Labels) > 0 {
+		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Labels[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = writeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x12
+		}
+	}
 	if len(m.Demand) > 0 {
 		for iNdEx := len(m.Demand) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Demand[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -4842,6 +4885,16 @@ func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.LabelsApplied {
+		i--
+		if m.LabelsApplied {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
 	}
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
@@ -5719,6 +5772,10 @@ func (m *DetachedGroup) SizeVT() (n int) {
 			l = len(b)
 			n += 1 + l + varintSize(uint64(l))
 		}
+	}
+	if m.RequestWithSelectors != nil {
+		l = m.RequestWithSelectors.SizeVT()
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7394,6 +7451,13 @@ func (m *BeatRequest) SizeVT() (n int) {
 	if m.Queued != 0 {
 		n += 1 + varintSize(uint64(m.Queued))
 	}
+	if len(m.GpuFractions) > 0 {
+		l = 0
+		for _, e := range m.GpuFractions {
+			l += varintSize(uint64(e))
+		}
+		n += 1 + varintSize(uint64(l)) + l
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -7547,6 +7611,12 @@ func (m *BundleDemand) SizeVT() (n int) {
 			n += 1 + l + varintSize(uint64(l))
 		}
 	}
+	if len(m.Labels) > 0 {
+		for _, e := range m.Labels {
+			l = e.SizeVT()
+			n += 1 + l + varintSize(uint64(l))
+		}
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -7569,6 +7639,9 @@ func (m *PlaceBundlesResponse) SizeVT() (n int) {
 	l = len(m.Reason)
 	if l > 0 {
 		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.LabelsApplied {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9419,6 +9492,22 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = from
 			m.BundleNodes = append(m.BundleNodes, make([]byte, postIndex-iNdEx))
 			copy(m.BundleNodes[len(m.BundleNodes)-1], dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 5:
+			if wireType != 2 {
+				return wrongWireType("RequestWithSelectors", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if m.RequestWithSelectors == nil {
+				m.RequestWithSelectors = &CreatePlacementGroup{}
+			}
+			if err := m.RequestWithSelectors.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -13492,6 +13581,20 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 			iNdEx = from
 			m.Demand = append(m.Demand, &Quantity{})
 			if err := m.Demand[len(m.Demand)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("Labels", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			m.Labels = append(m.Labels, &NodeLabel{})
+			if err := m.Labels[len(m.Labels)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex

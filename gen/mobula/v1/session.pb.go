@@ -1191,9 +1191,11 @@ type Welcome struct {
 	// To another node: whether the sender understands Location frames and stamps.
 	Locates bool `protobuf:"varint,15,opt,name=locates,proto3" json:"locates,omitempty"`
 	// Between nodes: whether this node answers requests to fence the link.
-	Fences        bool `protobuf:"varint,16,opt,name=fences,proto3" json:"fences,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Fences bool `protobuf:"varint,16,opt,name=fences,proto3" json:"fences,omitempty"`
+	// Whether the node applies Bundle.label_selector. An older node would ignore it, so a client must not send it to such a node.
+	BundleSelectors bool `protobuf:"varint,17,opt,name=bundle_selectors,json=bundleSelectors,proto3" json:"bundle_selectors,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -1334,6 +1336,13 @@ func (x *Welcome) GetLocates() bool {
 func (x *Welcome) GetFences() bool {
 	if x != nil {
 		return x.Fences
+	}
+	return false
+}
+
+func (x *Welcome) GetBundleSelectors() bool {
+	if x != nil {
+		return x.BundleSelectors
 	}
 	return false
 }
@@ -3092,7 +3101,11 @@ func (x *CreatePlacementGroup) GetDetached() bool {
 type Bundle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Resources, name to units; "CPU", "GPU" and "memory" beside custom ones.
-	Resources     map[string]int64 `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Resources map[string]int64 `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Conditions on the labels of the bundle's node, label to expression as in Options; at most 64. See Welcome.bundle_selectors.
+	LabelSelector map[string]string `protobuf:"bytes,2,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+	NodeResources map[string]int64 `protobuf:"bytes,3,rep,name=node_resources,json=nodeResources,proto3" json:"node_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3130,6 +3143,20 @@ func (*Bundle) Descriptor() ([]byte, []int) {
 func (x *Bundle) GetResources() map[string]int64 {
 	if x != nil {
 		return x.Resources
+	}
+	return nil
+}
+
+func (x *Bundle) GetLabelSelector() map[string]string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return nil
+}
+
+func (x *Bundle) GetNodeResources() map[string]int64 {
+	if x != nil {
+		return x.NodeResources
 	}
 	return nil
 }
@@ -3728,6 +3755,8 @@ type Reply struct {
 	NamedActors []*NamedActor `protobuf:"bytes,10,rep,name=named_actors,json=namedActors,proto3" json:"named_actors,omitempty"`
 	// Nanoseconds for which a StartPermit is valid, counted from before the query was sent.
 	PermitNs int64 `protobuf:"varint,11,opt,name=permit_ns,json=permitNs,proto3" json:"permit_ns,omitempty"`
+	// To the owner of a placement group: the labels of the node that has reserved bundles. Older nodes leave it empty.
+	NodeLabels map[string]string `protobuf:"bytes,12,rep,name=node_labels,json=nodeLabels,proto3" json:"node_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The objects that a Reborrow may borrow, as concatenated ids.
 	ObjectIds     []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3839,6 +3868,13 @@ func (x *Reply) GetPermitNs() int64 {
 		return x.PermitNs
 	}
 	return 0
+}
+
+func (x *Reply) GetNodeLabels() map[string]string {
+	if x != nil {
+		return x.NodeLabels
+	}
+	return nil
 }
 
 func (x *Reply) GetObjectIds() []byte {
@@ -5436,7 +5472,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xf1\x03\n" +
+	"storeBytes\"\x9c\x04\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5456,7 +5492,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x0e \x01(\fR\tclusterId\x12\x18\n" +
 	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
-	"\x06fences\x18\x10 \x01(\bR\x06fences\"6\n" +
+	"\x06fences\x18\x10 \x01(\bR\x06fences\x12)\n" +
+	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +
@@ -5603,10 +5640,18 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\abundles\x18\x02 \x03(\v2\x11.mobula.v1.BundleR\abundles\x12=\n" +
 	"\bstrategy\x18\x03 \x01(\x0e2!.mobula.v1.PlacementGroupStrategyR\bstrategy\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x1a\n" +
-	"\bdetached\x18\x05 \x01(\bR\bdetached\"\x86\x01\n" +
+	"\bdetached\x18\x05 \x01(\bR\bdetached\"\xa4\x03\n" +
 	"\x06Bundle\x12>\n" +
-	"\tresources\x18\x01 \x03(\v2 .mobula.v1.Bundle.ResourcesEntryR\tresources\x1a<\n" +
+	"\tresources\x18\x01 \x03(\v2 .mobula.v1.Bundle.ResourcesEntryR\tresources\x12K\n" +
+	"\x0elabel_selector\x18\x02 \x03(\v2$.mobula.v1.Bundle.LabelSelectorEntryR\rlabelSelector\x12K\n" +
+	"\x0enode_resources\x18\x03 \x03(\v2$.mobula.v1.Bundle.NodeResourcesEntryR\rnodeResources\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
+	"\x12LabelSelectorEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
+	"\x12NodeResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"D\n" +
 	"\x14RemovePlacementGroup\x12,\n" +
@@ -5656,7 +5701,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0eResourcesQuery\"\r\n" +
 	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xf9\x04\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xfb\x05\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -5669,7 +5714,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10placement_groups\x18\t \x03(\v2\x1d.mobula.v1.PlacementGroupInfoR\x0fplacementGroups\x128\n" +
 	"\fnamed_actors\x18\n" +
 	" \x03(\v2\x15.mobula.v1.NamedActorR\vnamedActors\x12\x1b\n" +
-	"\tpermit_ns\x18\v \x01(\x03R\bpermitNs\x12\x1d\n" +
+	"\tpermit_ns\x18\v \x01(\x03R\bpermitNs\x12A\n" +
+	"\vnode_labels\x18\f \x03(\v2 .mobula.v1.Reply.NodeLabelsEntryR\n" +
+	"nodeLabels\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x1e \x01(\fR\tobjectIds\x1a8\n" +
 	"\n" +
@@ -5678,7 +5725,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a<\n" +
 	"\x0eAvailableEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"n\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
+	"\x0fNodeLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"n\n" +
 	"\n" +
 	"ActorFound\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x14\n" +
@@ -5870,7 +5920,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -5941,27 +5991,30 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*Exit)(nil),                  // 66: mobula.v1.Exit
 	nil,                           // 67: mobula.v1.Hello.WorkerEnvEntry
 	nil,                           // 68: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 69: mobula.v1.Reply.TotalEntry
-	nil,                           // 70: mobula.v1.Reply.AvailableEntry
-	nil,                           // 71: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 72: mobula.v1.Language
-	(*ErrorValue)(nil),            // 73: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 74: mobula.v1.RefArg
-	(*Template)(nil),              // 75: mobula.v1.Template
-	(*Block)(nil),                 // 76: mobula.v1.Block
-	(*ResolvedArg)(nil),           // 77: mobula.v1.ResolvedArg
+	nil,                           // 69: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 70: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 71: mobula.v1.Reply.TotalEntry
+	nil,                           // 72: mobula.v1.Reply.AvailableEntry
+	nil,                           // 73: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 74: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 75: mobula.v1.Language
+	(*ErrorValue)(nil),            // 76: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 77: mobula.v1.RefArg
+	(*Template)(nil),              // 78: mobula.v1.Template
+	(*Block)(nil),                 // 79: mobula.v1.Block
+	(*ResolvedArg)(nil),           // 80: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	72, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	75, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	8,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
 	67, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	10, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	73, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	73, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	74, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	76, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	76, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	77, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	2,  // 8: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	73, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	76, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	4,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	5,  // 11: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
 	39, // 12: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
@@ -5980,31 +6033,34 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	33, // 25: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
 	3,  // 26: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
 	68, // 27: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	3,  // 28: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	6,  // 29: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	33, // 30: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	7,  // 31: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	73, // 32: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	45, // 33: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	46, // 34: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	69, // 35: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	70, // 36: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	36, // 37: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	38, // 38: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	75, // 39: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	73, // 40: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	76, // 41: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	77, // 42: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	71, // 43: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	77, // 44: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	60, // 45: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	60, // 46: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	73, // 47: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	69, // 28: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	70, // 29: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	3,  // 30: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	6,  // 31: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	33, // 32: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	7,  // 33: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	76, // 34: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	45, // 35: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	46, // 36: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	71, // 37: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	72, // 38: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	36, // 39: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	38, // 40: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	73, // 41: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	78, // 42: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	76, // 43: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	79, // 44: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	80, // 45: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	74, // 46: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	80, // 47: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	60, // 48: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	60, // 49: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	76, // 50: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -6035,7 +6091,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   64,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -435,6 +435,18 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.BundleSelectors {
+		i--
+		if m.BundleSelectors {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x88
+	}
 	if m.Fences {
 		i--
 		if m.Fences {
@@ -1977,6 +1989,42 @@ func (m *Bundle) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.NodeResources) > 0 {
+		for k := range m.NodeResources {
+			v := m.NodeResources[k]
+			baseI := i
+			i = writeVarint(dAtA, i, uint64(v))
+			i--
+			dAtA[i] = 0x10
+			i -= len(k)
+			copy(dAtA[i:], k)
+			i = writeVarint(dAtA, i, uint64(len(k)))
+			i--
+			dAtA[i] = 0xa
+			i = writeVarint(dAtA, i, uint64(baseI-i))
+			i--
+			dAtA[i] = 0x1a
+		}
+	}
+	if len(m.LabelSelector) > 0 {
+		for k := range m.LabelSelector {
+			v := m.LabelSelector[k]
+			baseI := i
+			i -= len(v)
+			copy(dAtA[i:], v)
+			i = writeVarint(dAtA, i, uint64(len(v)))
+			i--
+			dAtA[i] = 0x12
+			i -= len(k)
+			copy(dAtA[i:], k)
+			i = writeVarint(dAtA, i, uint64(len(k)))
+			i--
+			dAtA[i] = 0xa
+			i = writeVarint(dAtA, i, uint64(baseI-i))
+			i--
+			dAtA[i] = 0x12
+		}
+	}
 	if len(m.Resources) > 0 {
 		for k := range m.Resources {
 			v := m.Resources[k]
@@ -2410,6 +2458,25 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xf2
+	}
+	if len(m.NodeLabels) > 0 {
+		for k := range m.NodeLabels {
+			v := m.NodeLabels[k]
+			baseI := i
+			i -= len(v)
+			copy(dAtA[i:], v)
+			i = writeVarint(dAtA, i, uint64(len(v)))
+			i--
+			dAtA[i] = 0x12
+			i -= len(k)
+			copy(dAtA[i:], k)
+			i = writeVarint(dAtA, i, uint64(len(k)))
+			i--
+			dAtA[i] = 0xa
+			i = writeVarint(dAtA, i, uint64(baseI-i))
+			i--
+			dAtA[i] = 0x62
+		}
 	}
 	if m.PermitNs != 0 {
 		i = writeVarint(dAtA, i, uint64(m.PermitNs))
@@ -3932,6 +3999,9 @@ func (m *Welcome) SizeVT() (n int) {
 	if m.Fences {
 		n += 3
 	}
+	if m.BundleSelectors {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4635,6 +4705,22 @@ func (m *Bundle) SizeVT() (n int) {
 			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
+	if len(m.LabelSelector) > 0 {
+		for k, v := range m.LabelSelector {
+			_ = k
+			_ = v
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
+		}
+	}
+	if len(m.NodeResources) > 0 {
+		for k, v := range m.NodeResources {
+			_ = k
+			_ = v
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + varintSize(uint64(v))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
+		}
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4887,6 +4973,14 @@ func (m *Reply) SizeVT() (n int) {
 	}
 	if m.PermitNs != 0 {
 		n += 1 + varintSize(uint64(m.PermitNs))
+	}
+	if len(m.NodeLabels) > 0 {
+		for k, v := range m.NodeLabels {
+			_ = k
+			_ = v
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
+		}
 	}
 	l = len(m.ObjectIds)
 	if l > 0 {
@@ -6308,6 +6402,18 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.Fences = bool(v != 0)
+		case 17:
+			if wireType != 0 {
+				return wrongWireType("BundleSelectors", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.BundleSelectors = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -8812,6 +8918,158 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Resources[mapkey] = mapvalue
 			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("LabelSelector", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if m.LabelSelector == nil {
+				m.LabelSelector = make(map[string]string)
+			}
+			var mapkey string
+			var mapvalue string
+			for iNdEx < postIndex {
+				entryPreIndex := iNdEx
+				var wire uint64
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
+				}
+				fieldNum := int32(wire >> 3)
+				if fieldNum == 1 {
+					var stringLenmapkey uint64
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
+					}
+					intStringLenmapkey := int(stringLenmapkey)
+					if intStringLenmapkey < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					postStringIndexmapkey := iNdEx + intStringLenmapkey
+					if postStringIndexmapkey < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if postStringIndexmapkey > l {
+						return io.ErrUnexpectedEOF
+					}
+					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
+					iNdEx = postStringIndexmapkey
+				} else if fieldNum == 2 {
+					var stringLenmapvalue uint64
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
+					}
+					intStringLenmapvalue := int(stringLenmapvalue)
+					if intStringLenmapvalue < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					postStringIndexmapvalue := iNdEx + intStringLenmapvalue
+					if postStringIndexmapvalue < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if postStringIndexmapvalue > l {
+						return io.ErrUnexpectedEOF
+					}
+					mapvalue = string(dAtA[iNdEx:postStringIndexmapvalue])
+					iNdEx = postStringIndexmapvalue
+				} else {
+					iNdEx = entryPreIndex
+					skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+					if err != nil {
+						return err
+					}
+					if (skippy < 0) || (iNdEx+skippy) < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if (iNdEx + skippy) > postIndex {
+						return io.ErrUnexpectedEOF
+					}
+					iNdEx += skippy
+				}
+			}
+			m.LabelSelector[mapkey] = mapvalue
+			iNdEx = postIndex
+		case 3:
+			if wireType != 2 {
+				return wrongWireType("NodeResources", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if m.NodeResources == nil {
+				m.NodeResources = make(map[string]int64)
+			}
+			var mapkey string
+			var mapvalue int64
+			for iNdEx < postIndex {
+				entryPreIndex := iNdEx
+				var wire uint64
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
+				}
+				fieldNum := int32(wire >> 3)
+				if fieldNum == 1 {
+					var stringLenmapkey uint64
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
+					}
+					intStringLenmapkey := int(stringLenmapkey)
+					if intStringLenmapkey < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					postStringIndexmapkey := iNdEx + intStringLenmapkey
+					if postStringIndexmapkey < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if postStringIndexmapkey > l {
+						return io.ErrUnexpectedEOF
+					}
+					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
+					iNdEx = postStringIndexmapkey
+				} else if fieldNum == 2 {
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
+						iNdEx = next
+					}
+				} else {
+					iNdEx = entryPreIndex
+					skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+					if err != nil {
+						return err
+					}
+					if (skippy < 0) || (iNdEx+skippy) < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if (iNdEx + skippy) > postIndex {
+						return io.ErrUnexpectedEOF
+					}
+					iNdEx += skippy
+				}
+			}
+			m.NodeResources[mapkey] = mapvalue
+			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -9721,6 +9979,89 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				m.PermitNs |= int64(varint)
 				iNdEx = next
 			}
+		case 12:
+			if wireType != 2 {
+				return wrongWireType("NodeLabels", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if m.NodeLabels == nil {
+				m.NodeLabels = make(map[string]string)
+			}
+			var mapkey string
+			var mapvalue string
+			for iNdEx < postIndex {
+				entryPreIndex := iNdEx
+				var wire uint64
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
+				}
+				fieldNum := int32(wire >> 3)
+				if fieldNum == 1 {
+					var stringLenmapkey uint64
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
+					}
+					intStringLenmapkey := int(stringLenmapkey)
+					if intStringLenmapkey < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					postStringIndexmapkey := iNdEx + intStringLenmapkey
+					if postStringIndexmapkey < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if postStringIndexmapkey > l {
+						return io.ErrUnexpectedEOF
+					}
+					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
+					iNdEx = postStringIndexmapkey
+				} else if fieldNum == 2 {
+					var stringLenmapvalue uint64
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
+					}
+					intStringLenmapvalue := int(stringLenmapvalue)
+					if intStringLenmapvalue < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					postStringIndexmapvalue := iNdEx + intStringLenmapvalue
+					if postStringIndexmapvalue < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if postStringIndexmapvalue > l {
+						return io.ErrUnexpectedEOF
+					}
+					mapvalue = string(dAtA[iNdEx:postStringIndexmapvalue])
+					iNdEx = postStringIndexmapvalue
+				} else {
+					iNdEx = entryPreIndex
+					skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+					if err != nil {
+						return err
+					}
+					if (skippy < 0) || (iNdEx+skippy) < 0 {
+						return protohelpers.ErrInvalidLength
+					}
+					if (iNdEx + skippy) > postIndex {
+						return io.ErrUnexpectedEOF
+					}
+					iNdEx += skippy
+				}
+			}
+			m.NodeLabels[mapkey] = mapvalue
+			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
 				return wrongWireType("ObjectIds", wireType)

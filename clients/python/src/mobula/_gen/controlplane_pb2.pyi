@@ -376,16 +376,18 @@ class DetachedActor(_message.Message):
     def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ..., borrowed: _Optional[bytes] = ...) -> None: ...
 
 class DetachedGroup(_message.Message):
-    __slots__ = ("request", "namespace", "owner", "bundle_nodes")
+    __slots__ = ("request", "namespace", "owner", "bundle_nodes", "request_with_selectors")
     REQUEST_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     BUNDLE_NODES_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_WITH_SELECTORS_FIELD_NUMBER: _ClassVar[int]
     request: _session_pb2.CreatePlacementGroup
     namespace: str
     owner: NodeRef
     bundle_nodes: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, request: _Optional[_Union[_session_pb2.CreatePlacementGroup, _Mapping]] = ..., namespace: _Optional[str] = ..., owner: _Optional[_Union[NodeRef, _Mapping]] = ..., bundle_nodes: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    request_with_selectors: _session_pb2.CreatePlacementGroup
+    def __init__(self, request: _Optional[_Union[_session_pb2.CreatePlacementGroup, _Mapping]] = ..., namespace: _Optional[str] = ..., owner: _Optional[_Union[NodeRef, _Mapping]] = ..., bundle_nodes: _Optional[_Iterable[bytes]] = ..., request_with_selectors: _Optional[_Union[_session_pb2.CreatePlacementGroup, _Mapping]] = ...) -> None: ...
 
 class LineageRecord(_message.Message):
     __slots__ = ("task_id", "job_id", "spec")
@@ -1030,14 +1032,16 @@ class GetShardResponse(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., leader: bool = ..., hash: _Optional[bytes] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., records: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BeatRequest(_message.Message):
-    __slots__ = ("ref", "free", "queued")
+    __slots__ = ("ref", "free", "queued", "gpu_fractions")
     REF_FIELD_NUMBER: _ClassVar[int]
     FREE_FIELD_NUMBER: _ClassVar[int]
     QUEUED_FIELD_NUMBER: _ClassVar[int]
+    GPU_FRACTIONS_FIELD_NUMBER: _ClassVar[int]
     ref: NodeRef
     free: _containers.RepeatedCompositeFieldContainer[Quantity]
     queued: int
-    def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ...) -> None: ...
+    gpu_fractions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ..., gpu_fractions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BeatResponse(_message.Message):
     __slots__ = ("lease_ns", "servers")
@@ -1096,20 +1100,24 @@ class PlaceBundlesRequest(_message.Message):
     def __init__(self, bundles: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., avoid: _Optional[_Iterable[bytes]] = ..., taken: _Optional[_Iterable[bytes]] = ..., **kwargs) -> None: ...
 
 class BundleDemand(_message.Message):
-    __slots__ = ("demand",)
+    __slots__ = ("demand", "labels")
     DEMAND_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
     demand: _containers.RepeatedCompositeFieldContainer[Quantity]
-    def __init__(self, demand: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ...) -> None: ...
+    labels: _containers.RepeatedCompositeFieldContainer[NodeLabel]
+    def __init__(self, demand: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., labels: _Optional[_Iterable[_Union[NodeLabel, _Mapping]]] = ...) -> None: ...
 
 class PlaceBundlesResponse(_message.Message):
-    __slots__ = ("rooms", "never", "reason")
+    __slots__ = ("rooms", "never", "reason", "labels_applied")
     ROOMS_FIELD_NUMBER: _ClassVar[int]
     NEVER_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    LABELS_APPLIED_FIELD_NUMBER: _ClassVar[int]
     rooms: _containers.RepeatedCompositeFieldContainer[Room]
     never: bool
     reason: str
-    def __init__(self, rooms: _Optional[_Iterable[_Union[Room, _Mapping]]] = ..., never: bool = ..., reason: _Optional[str] = ...) -> None: ...
+    labels_applied: bool
+    def __init__(self, rooms: _Optional[_Iterable[_Union[Room, _Mapping]]] = ..., never: bool = ..., reason: _Optional[str] = ..., labels_applied: bool = ...) -> None: ...
 
 class GetLoadsRequest(_message.Message):
     __slots__ = ()

@@ -233,7 +233,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -250,6 +250,7 @@ class Welcome(_message.Message):
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     LOCATES_FIELD_NUMBER: _ClassVar[int]
     FENCES_FIELD_NUMBER: _ClassVar[int]
+    BUNDLE_SELECTORS_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
     job_id: bytes
@@ -266,7 +267,8 @@ class Welcome(_message.Message):
     cluster_id: bytes
     locates: bool
     fences: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ...) -> None: ...
+    bundle_selectors: bool
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -569,7 +571,7 @@ class CreatePlacementGroup(_message.Message):
     def __init__(self, placement_group_id: _Optional[bytes] = ..., bundles: _Optional[_Iterable[_Union[Bundle, _Mapping]]] = ..., strategy: _Optional[_Union[PlacementGroupStrategy, str]] = ..., name: _Optional[str] = ..., detached: bool = ...) -> None: ...
 
 class Bundle(_message.Message):
-    __slots__ = ("resources",)
+    __slots__ = ("resources", "label_selector", "node_resources")
     class ResourcesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -577,9 +579,27 @@ class Bundle(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class LabelSelectorEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class NodeResourcesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
+    LABEL_SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    NODE_RESOURCES_FIELD_NUMBER: _ClassVar[int]
     resources: _containers.ScalarMap[str, int]
-    def __init__(self, resources: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    label_selector: _containers.ScalarMap[str, str]
+    node_resources: _containers.ScalarMap[str, int]
+    def __init__(self, resources: _Optional[_Mapping[str, int]] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., node_resources: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class RemovePlacementGroup(_message.Message):
     __slots__ = ("placement_group_id",)
@@ -692,7 +712,7 @@ class ExplainTask(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ...) -> None: ...
 
 class Reply(_message.Message):
-    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "object_ids")
+    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids")
     class TotalEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -707,6 +727,13 @@ class Reply(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class NodeLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     ID_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
@@ -718,6 +745,7 @@ class Reply(_message.Message):
     PLACEMENT_GROUPS_FIELD_NUMBER: _ClassVar[int]
     NAMED_ACTORS_FIELD_NUMBER: _ClassVar[int]
     PERMIT_NS_FIELD_NUMBER: _ClassVar[int]
+    NODE_LABELS_FIELD_NUMBER: _ClassVar[int]
     OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
     id: int
     error: _value_pb2.ErrorValue
@@ -730,8 +758,9 @@ class Reply(_message.Message):
     placement_groups: _containers.RepeatedCompositeFieldContainer[PlacementGroupInfo]
     named_actors: _containers.RepeatedCompositeFieldContainer[NamedActor]
     permit_ns: int
+    node_labels: _containers.ScalarMap[str, str]
     object_ids: bytes
-    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
 
 class ActorFound(_message.Message):
     __slots__ = ("actor_id", "template")

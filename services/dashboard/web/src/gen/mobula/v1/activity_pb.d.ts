@@ -1212,7 +1212,7 @@ export declare type Demand = Message<"mobula.v1.Demand"> & {
   strategy: PlacementGroupStrategy;
 
   /**
-   * The bundles of each placement group that have no node yet. Only their resources and count are set.
+   * The bundles of each placement group that have no node yet. Only their resources, count and label_selector are set.
    *
    * @generated from field: repeated mobula.v1.Demand bundles = 10;
    */
@@ -1289,7 +1289,7 @@ export declare type DemandJson = {
   strategy?: PlacementGroupStrategyJson;
 
   /**
-   * The bundles of each placement group that have no node yet. Only their resources and count are set.
+   * The bundles of each placement group that have no node yet. Only their resources, count and label_selector are set.
    *
    * @generated from field: repeated mobula.v1.Demand bundles = 10;
    */

@@ -26,6 +26,20 @@ export declare type Bundle = Message<"mobula.v1.Bundle"> & {
    * @generated from field: map<string, int64> resources = 1;
    */
   resources: { [key: string]: bigint };
+
+  /**
+   * Conditions on the labels of the bundle's node, label to expression as in Options; at most 64. See Welcome.bundle_selectors.
+   *
+   * @generated from field: map<string, string> label_selector = 2;
+   */
+  labelSelector: { [key: string]: string };
+
+  /**
+   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+   *
+   * @generated from field: map<string, int64> node_resources = 3;
+   */
+  nodeResources: { [key: string]: bigint };
 };
 
 /**
@@ -40,6 +54,20 @@ export declare type BundleJson = {
    * @generated from field: map<string, int64> resources = 1;
    */
   resources?: { [key: string]: string };
+
+  /**
+   * Conditions on the labels of the bundle's node, label to expression as in Options; at most 64. See Welcome.bundle_selectors.
+   *
+   * @generated from field: map<string, string> label_selector = 2;
+   */
+  labelSelector?: { [key: string]: string };
+
+  /**
+   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+   *
+   * @generated from field: map<string, int64> node_resources = 3;
+   */
+  nodeResources?: { [key: string]: string };
 };
 
 /**
