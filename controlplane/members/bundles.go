@@ -1,6 +1,8 @@
 package members
 
 import (
+	"slices"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -15,6 +17,8 @@ const (
 	bundlesMax = state.MaxLiveNodes
 	// resourcesMax is the maximum number of different resources that the bundles of a group may need.
 	resourcesMax = 1024
+	// selectorsMax is the maximum number of different label selectors that the bundles of a group may have.
+	selectorsMax = 1024
 )
 
 // PlaceBundles selects nodes for the bundles of a placement group.
@@ -31,6 +35,7 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 		places = m.cluster.Place(g)
 	}
 	resp := &mobulav1.PlaceBundlesResponse{Never: places.Never, Reason: places.Reason}
+	resp.LabelsApplied = slices.ContainsFunc(g.Bundles, func(b *mobulav1.BundleDemand) bool { return len(b.GetLabels()) > 0 })
 	for _, who := range places.Nodes {
 		record := m.members[who].record
 		resp.Rooms = append(resp.Rooms, &mobulav1.Room{Ref: record.GetRef(), Address: record.GetAddress(), Hostname: record.GetHostname(), Tasks: 1})
@@ -67,6 +72,9 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 	if len(names) > resourcesMax {
 		return nil, status.Errorf(codes.InvalidArgument, "the bundles need %d different resources, the limit is %d", len(names), resourcesMax)
 	}
+	if err := checkSelectors(r.GetBundles()); err != nil {
+		return nil, err
+	}
 	g := &placement.Group{Bundles: r.GetBundles(), Strategy: r.GetStrategy()}
 	var err error
 	if from := r.GetFrom().GetNodeId(); len(from) > 0 {
@@ -81,6 +89,22 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 		return nil, err
 	}
 	return g, nil
+}
+
+// checkSelectors applies the limits on the label selectors of a group.
+func checkSelectors(bundles []*mobulav1.BundleDemand) error {
+	different := make(map[string]bool)
+	for i, b := range bundles {
+		if n := len(b.GetLabels()); n > state.MaxLabels {
+			return status.Errorf(codes.InvalidArgument, "bundle %d has %d conditions on labels, the limit is %d", i, n, state.MaxLabels)
+		} else if n > 0 {
+			different[placement.SelectorKey(b)] = true
+		}
+	}
+	if len(different) > selectorsMax {
+		return status.Errorf(codes.InvalidArgument, "the bundles have %d different label selectors, the limit is %d", len(different), selectorsMax)
+	}
+	return nil
 }
 
 // nodesOf checks a list of nodes.

@@ -70,8 +70,9 @@ type demand struct {
 
 // shape is a set of bundles with the same demand.
 type shape struct {
-	wants   []want
-	bundles []int // their indexes, in ascending order
+	wants    []want
+	bundles  []int // their indexes, in ascending order
+	excluded int   // the number of nodes that do not match their selector
 }
 
 // want is a positive amount of one resource.
@@ -83,7 +84,7 @@ type want struct {
 // demandOf groups the bundles by their demand.
 func (c *Cluster) demandOf(g *Group) *demand {
 	d := &demand{bundles: len(g.Bundles)}
-	numbers, shapes := make(map[string]int), make(map[string]int)
+	numbers, selectors, shapes := make(map[string]int), make(map[string]int), make(map[string]int)
 	var key []byte
 	var wants []want
 	for bundle, b := range g.Bundles {
@@ -105,6 +106,16 @@ func (c *Cluster) demandOf(g *Group) *demand {
 			}
 			wants = insert(wants, want{number, q.GetUnits()})
 		}
+		excluded := 0
+		if selector := SelectorKey(b); selector != "" {
+			number, seen := selectors[selector]
+			if !seen {
+				col, text := c.selectorColumn(b.GetLabels(), d.bundles)
+				number, selectors[selector] = len(d.columns), len(d.columns)
+				d.names, d.columns = append(d.names, text), append(d.columns, col)
+			}
+			wants, excluded = insert(wants, want{number, 1}), len(c.nodes)-d.columns[number].owners
+		}
 		key = key[:0]
 		for _, w := range wants {
 			key = binary.AppendUvarint(binary.AppendUvarint(key, uint64(w.column)), uint64(w.units))
@@ -113,7 +124,7 @@ func (c *Cluster) demandOf(g *Group) *demand {
 		if !seen {
 			i = len(d.shapes)
 			shapes[string(key)] = i
-			d.shapes = append(d.shapes, shape{wants: append([]want(nil), wants...)})
+			d.shapes = append(d.shapes, shape{wants: append([]want(nil), wants...), excluded: excluded})
 		}
 		d.shapes[i].bundles = append(d.shapes[i].bundles, bundle)
 	}

@@ -26,7 +26,7 @@ type packing struct {
 	spots    []spot  // the nodes, those first that are preferred where it makes no difference
 	room     []int64 // what a spot has, by column: spot*len(columns)+column
 	sizes    []float64
-	order    []int // shapes, the largest first
+	order    []int // shapes, in the order in which they are placed
 	avoided  int   // nodes that were left out
 	taken    int   // nodes that have bundles of the group
 	looks    int
@@ -120,7 +120,8 @@ func (p *packing) spreads() bool {
 		p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
 }
 
-// measure orders the shapes by size: the part that a bundle takes of what all nodes have, summed over the resources.
+// measure orders the shapes by size: the part that a bundle takes of what all nodes have, summed over the resources. Shapes whose selectors
+// leave fewer nodes come first, whatever their size.
 func (p *packing) measure(parts []float64) {
 	p.sizes, p.order = make([]float64, len(p.shapes)), make([]int, len(p.shapes))
 	for i := range p.shapes {
@@ -130,7 +131,9 @@ func (p *packing) measure(parts []float64) {
 			p.sizes[i] += float64(w.units) * parts[w.column]
 		}
 	}
-	slices.SortStableFunc(p.order, func(a, b int) int { return cmp.Compare(p.sizes[b], p.sizes[a]) })
+	slices.SortStableFunc(p.order, func(a, b int) int {
+		return cmp.Or(cmp.Compare(p.shapes[b].excluded, p.shapes[a].excluded), cmp.Compare(p.sizes[b], p.sizes[a]))
+	})
 }
 
 // solve returns the spot of each bundle, or nil. Then sure says that there is no solution, rather than that none was found.

@@ -40,7 +40,8 @@ type node struct {
 // column is one resource, by the slots of the nodes.
 type column struct {
 	total, free []int64
-	owners      int // the number of nodes that have the resource; the column is deleted at 0
+	owners      int  // the number of nodes that have the resource; the column is deleted at 0
+	selector    bool // it stands for a label selector of bundles
 }
 
 // New returns a cluster without nodes.

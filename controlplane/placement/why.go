@@ -3,6 +3,7 @@ package placement
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -111,11 +112,14 @@ func (p *packing) any() bool {
 // lack says what no single node has of some wants, or nothing.
 func (p *packing) lack(wants []want) string {
 	most := make([]int64, len(p.columns))
+	wants, selectors, selector := p.splitSelectors(wants)
+	matched := false
 next:
 	for i := range p.spots {
-		if !p.may(i) {
+		if !p.may(i) || slices.ContainsFunc(selectors, func(w want) bool { return p.has(i)[w.column] == 0 }) {
 			continue
 		}
+		matched = true
 		for column, units := range p.has(i) {
 			most[column] = max(most[column], units)
 		}
@@ -127,6 +131,15 @@ next:
 		return ""
 	}
 	who := "no node has"
+	switch {
+	case selector == "":
+	case matched:
+		who = "no node that matches " + selector + " has"
+	case p.taken > 0:
+		return "a node that matches " + selector + ", and there is none that the group can add"
+	default:
+		return "a node that matches " + selector + ", and there is none"
+	}
 	if p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK && p.taken > 0 {
 		who = "the node of its other bundles has not"
 	}

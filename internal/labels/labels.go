@@ -36,6 +36,15 @@ func Meets(has map[string]string, label, expression string) bool {
 	}
 }
 
+// Format returns conditions as a selector, in the order of their labels.
+func Format(conditions map[string]string) string {
+	words := slices.Sorted(maps.Keys(conditions))
+	for i, label := range words {
+		words[i] = label + "=" + conditions[label]
+	}
+	return strings.Join(words, ",")
+}
+
 // MeetsAny reports whether a node's labels meet all conditions of one of some selectors.
 func MeetsAny(has map[string]string, selectors []string) bool {
 	return slices.ContainsFunc(selectors, func(selector string) bool {
