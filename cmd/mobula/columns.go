@@ -10,6 +10,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/labels"
 )
 
 // This file defines the columns of the lists. A value in a table also appears in the JSON output, in a machine-readable form.
@@ -263,6 +264,9 @@ func bundles(g *mobulav1.PlacementGroupInfo) bundleList {
 			node = nodeIDOf(g.GetBundleNodes()[i])
 		}
 		objects = append(objects, object{{"resources", o}, {"node_id", node}})
+		if len(b.GetLabelSelector()) > 0 {
+			objects[i] = append(objects[i], field{"label_selector", labels.Format(b.GetLabelSelector())})
+		}
 	}
 	return objects
 }
@@ -279,6 +283,9 @@ func (l bundleList) String() string {
 				b.WriteString(" + ")
 			}
 			fmt.Fprintf(&b, "%v %s", r.value, r.key)
+		}
+		if len(bundle) > 2 {
+			fmt.Fprintf(&b, " where %v", bundle[2].value)
 		}
 		if node := bundle[1].value; node != nodeID("") {
 			fmt.Fprintf(&b, " on %v", node)

@@ -36,7 +36,7 @@ func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingRes
 		key := fmt.Appendf(nil, "%v %t %q %q %q %x %d", d.GetResources(), d.GetInfeasible(), d.GetConstraint(), d.GetLabelSelector(), d.GetFallbackStrategy(),
 			d.GetNodeId(), d.GetStrategy())
 		for _, b := range d.GetBundles() {
-			key = fmt.Appendf(key, " %d %v", b.GetCount(), b.GetResources())
+			key = fmt.Appendf(key, " %d %v %q", b.GetCount(), b.GetResources(), b.GetLabelSelector())
 		}
 		return string(key)
 	}, func(to, from *mobulav1.Demand) {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
@@ -37,10 +39,25 @@ type detachedGroups struct {
 // decodeDetachedGroup returns the record in a key, or nil if the key is nil or malformed.
 func decodeDetachedGroup(key *mobulav1.KeyRecord) *mobulav1.DetachedGroup {
 	m := new(mobulav1.DetachedGroup)
-	if m.UnmarshalVT(key.GetValue()) != nil || len(m.GetRequest().GetPlacementGroupId()) != 16 || len(m.GetOwner().GetNodeId()) != len(id.Node{}) {
+	if m.UnmarshalVT(key.GetValue()) != nil {
+		return nil
+	}
+	if m.GetRequestWithSelectors() != nil {
+		m.Request, m.RequestWithSelectors = m.GetRequestWithSelectors(), nil
+	}
+	if len(m.GetRequest().GetPlacementGroupId()) != 16 || len(m.GetOwner().GetNodeId()) != len(id.Node{}) {
 		return nil
 	}
 	return m
+}
+
+// encodeDetachedGroup returns the value of a record's key. If the bundles have selectors, older nodes find no request in it.
+func encodeDetachedGroup(m *mobulav1.DetachedGroup) []byte {
+	if hasSelectors(m.GetRequest().GetBundles()) {
+		m = proto.CloneOf(m)
+		m.Request, m.RequestWithSelectors = nil, m.GetRequest()
+	}
+	return mustEncode(m)
 }
 
 // wasUsed reports whether this node has owned a detached group.
@@ -68,7 +85,7 @@ func (dg *detachedGroups) save(p *placementGroup) {
 			m.BundleNodes = append(m.BundleNodes, node[:])
 		}
 	}
-	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), mustEncode(m), 0), nil)
+	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), encodeDetachedGroup(m), 0), nil)
 }
 
 // ownerOf returns the owner of a detached group as far as this node knows. That node may be dead.
@@ -109,7 +126,7 @@ func (dg *detachedGroups) reroute(group [16]byte) {
 			}
 		}
 		for _, t := range j.sortedTemplates() {
-			if t.group == nil && string(t.options.GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId()) == string(group[:]) {
+			if (t.group == nil || t.group.partial && len(t.routing.targets) > 0) && string(t.options.GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId()) == string(group[:]) {
 				dg.spillback.reclassify(t)
 			}
 		}
@@ -186,7 +203,7 @@ func (dg *detachedGroups) claimIfOwnerless(ctx context.Context, key *mobulav1.Ke
 		if dg.loop.closing() || !dg.jobs.acceptsJobs() {
 			return
 		}
-		dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, key.GetKey(), mustEncode(m), key.GetVersion()), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, key.GetKey(), encodeDetachedGroup(m), key.GetVersion()), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 			if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK && !dg.loop.closing() {
 				dg.log.Info("taking over a detached placement group because its owner was lost", "group", key.GetKey())
 				dg.used, dg.records[group] = true, m

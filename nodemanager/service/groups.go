@@ -99,7 +99,7 @@ func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Re
 			r.Error = badRequest("the id of a placement group has 16 bytes")
 			return false
 		}
-		if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil && p.visible(s.job) {
+		if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil {
 			pg.remove(p)
 			if p.partial { // The owner may reserve bundles of this group here again.
 				delete(pg.byID, p.id)
@@ -175,6 +175,7 @@ func (pg *placementGroups) reserve(p *placementGroup, bundles []*mobulav1.Bundle
 	if p.info.GetStrategy() == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD && len(bundles) > 1 && p.multiNode == nil {
 		spec.UnmetConstraint = fmt.Sprintf("each of its %d bundles needs a node of its own, and there is one node", len(bundles))
 	}
+	spec.UnmetConstraint = cmp.Or(spec.UnmetConstraint, unmetSelector(pg.labels, bundles))
 	p.task.Record = p
 	p.task.Class = pg.sched.Class(p.sched, spec)
 	pg.sched.Submit(&p.task, 0, pg.loop.now())
@@ -239,7 +240,7 @@ func (pg *placementGroups) validate(s *session, q *mobulav1.CreatePlacementGroup
 	case q.GetStrategy() < 1 || q.GetStrategy() > mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
 		return fmt.Sprintf("placement strategy %d is not known", q.GetStrategy())
 	}
-	return ""
+	return validateSelectors(q.GetBundles())
 }
 
 // onPlaced is called when the scheduler has reserved a group's bundles on this node.
@@ -356,10 +357,9 @@ func (pg *placementGroups) removeReservedFor(lost *link) {
 	}
 }
 
-// visible reports whether a job may use a group. A job may use its own groups, and the detached or named groups of its namespace. For the
-// bundles of a peer's group only the namespace is compared, because the owner has checked the rest.
+// visible reports whether a job can find a group without its id. A job finds its own groups, and the detached or named groups of its namespace.
 func (p *placementGroup) visible(j *job) bool {
-	return p.job == j || (p.detached || p.partial || p.info.GetName() != "") && p.job.namespace == j.namespace
+	return p.job == j || (p.detached || p.info.GetName() != "") && p.job.namespace == j.namespace
 }
 
 // values yields all groups, including removed ones, in no particular order.
@@ -368,8 +368,8 @@ func (pg *placementGroups) values() iter.Seq[*placementGroup] { return maps.Valu
 // list adds the matching groups that this node owns to the reply, and sorts the reply by id.
 func (pg *placementGroups) list(s *session, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply) {
 	for _, p := range pg.byID {
-		idMatches := len(q.GetPlacementGroupId()) == 0 || string(q.GetPlacementGroupId()) == string(p.id[:])
-		if !idMatches || q.GetName() != "" && p.info.GetName() != q.GetName() || p.partial || !p.visible(s.job) {
+		found := len(q.GetPlacementGroupId()) == 0 && p.visible(s.job) || string(q.GetPlacementGroupId()) == string(p.id[:])
+		if !found || q.GetName() != "" && p.info.GetName() != q.GetName() || p.partial {
 			continue
 		}
 		r.PlacementGroups = append(r.PlacementGroups, pg.info(p))
@@ -403,58 +403,6 @@ func (pg *placementGroups) whyPending(p *placementGroup) string {
 		short = append(short, s.String())
 	}
 	return strings.Join(short, "; ")
-}
-
-// locate sets where the tasks of a template run in their placement group. It returns an error if they cannot run.
-func (pg *placementGroups) locate(t *template, j *job, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup) *mobulav1.ErrorValue {
-	if len(g.GetPlacementGroupId()) != 16 {
-		return badRequest("the id of a placement group has 16 bytes")
-	}
-	p := pg.byID[[16]byte(g.GetPlacementGroupId())]
-	if t.routing.noNode != nil {
-		return t.routing.noNode
-	}
-	owner, detached := pg.detached.ownerOf([16]byte(g.GetPlacementGroupId()))
-	switch t.routing.followsGroup = detached; {
-	case !detached || p != nil && (!p.partial || t.routing.fromPeer):
-	case owner == pg.id:
-		t.routing.undecided, spec.UnmetConstraint = true, "its placement group is changing its owner"
-		return nil
-	default:
-		j.setGroupOwner(g.GetPlacementGroupId(), owner)
-	}
-	if owner, ok := t.groupOwner(p, g, spec.Shape); ok {
-		t.routing.targets, spec.UnmetConstraint = []id.Node{owner}, "its placement group bundle is on another node"
-		return nil
-	}
-	_, known := j.groups[string(g.GetPlacementGroupId())]
-	if pg.cfg.Network != nil && j.driverLink == nil && !known && !t.routing.groupSearched && (p == nil || p.partial && !t.routing.fromPeer) {
-		t.routing.undecided, spec.UnmetConstraint = true, "the node looks for its placement group"
-		pg.searchOwnerFor(t, g.GetPlacementGroupId())
-		return nil
-	}
-	if p == nil && t.routing.fromPeer { // The group was removed when its job ended.
-		p = &placementGroup{id: [16]byte(g.GetPlacementGroupId()), job: j, removed: true}
-	}
-	if p == nil || !p.visible(j) {
-		return badRequest(fmt.Sprintf("%s: there is no placement group %x", t.name, g.GetPlacementGroupId()))
-	}
-	t.group = p
-	if p.removed {
-		e := groupRemovedError(p)
-		e.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		return e
-	}
-	bundle := int(g.GetBundleIndex())
-	if bundle < -1 || bundle >= len(p.info.GetBundles()) {
-		return badRequest(fmt.Sprintf("%s: the placement group %x has %d bundles, so there is no bundle %d", t.name, p.id, len(p.info.GetBundles()), bundle))
-	}
-	if p.multiNode != nil {
-		pg.locateInMultiNode(t, spec, p, bundle)
-		return pg.checkFit(t, spec.Shape, p, bundle)
-	}
-	spec.Pool, spec.Bundle = p.pool, bundle
-	return nil
 }
 
 func groupNameTaken(name, namespace string) string {

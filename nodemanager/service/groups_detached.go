@@ -104,7 +104,7 @@ func (pg *placementGroups) keepsBundles(s *session, q *mobulav1.CreatePlacementG
 func (pg *placementGroups) askDetached(ctx context.Context, s *session, group []byte, q *mobulav1.Query, r *mobulav1.Reply) (bool, error) {
 	for retry := backoff.New(nameRetry, reresolvePause); ; {
 		m, err := pg.detached.read(ctx, group)
-		if m == nil || m.GetNamespace() != s.job.namespace {
+		if m == nil {
 			return false, err
 		}
 		owner, answered := id.Node(m.GetOwner().GetNodeId()), false

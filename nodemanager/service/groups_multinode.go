@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -43,15 +42,20 @@ type multiNodeGroup struct {
 	allReserved bool              // all bundles have been reserved at least once
 }
 
+// complete reports whether all bundles are reserved now.
+func (s *multiNodeGroup) complete() bool {
+	return s.allReserved && len(s.reserving) == 0 && !slices.Contains(s.nodes, id.Node{})
+}
+
 // needsManyNodes reports whether the control plane must place a group. That is not necessary if the strategy allows all bundles on one
-// node and they fit on this node now.
+// node, and this node matches their selectors and has room for them now.
 func (pg *placementGroups) needsManyNodes(s *session, p *placementGroup, total *resource.Shape) bool {
 	if pg.cfg.Network == nil || s.link != nil {
 		return false
 	}
 	strategy, several := p.info.GetStrategy(), len(p.info.GetBundles()) > 1
 	apart := strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD || strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
-	return several && apart || !pg.sched.Ledger().Fits(total)
+	return several && apart || unmetSelector(pg.labels, p.info.GetBundles()) != "" || !pg.sched.Ledger().Fits(total)
 }
 
 // placeAcrossNodes starts to place a group as a multi-node group.
@@ -74,16 +78,15 @@ func (pg *placementGroups) plan(p *placementGroup) {
 			r.Taken, r.Avoid = append(r.Taken, node[:]), append(r.Avoid, node[:])
 			continue
 		}
-		demand := new(mobulav1.BundleDemand)
-		for _, name := range slices.Sorted(maps.Keys(b.GetResources())) {
-			demand.Demand = append(demand.Demand, &mobulav1.Quantity{Name: name, Units: b.GetResources()[name]})
-		}
-		r.Bundles = append(r.Bundles, demand)
+		r.Bundles = append(r.Bundles, bundleDemand(b))
 	}
 	pg.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(pg.ctx, queryTimeout)
 		defer cancel()
 		resp, err := pg.cfg.ControlPlane.PlaceBundles(ctx, r)
+		if err == nil && ignoredSelectors(r, resp) {
+			resp = &mobulav1.PlaceBundlesResponse{Never: true, Reason: "its bundles choose their nodes, and the servers must be upgraded for that"}
+		}
 		pg.loop.locked(func() {
 			if !p.removed && s.round == round {
 				pg.onPlanned(p, resp, err)
@@ -171,7 +174,12 @@ func (pg *placementGroups) reserveAt(p *placementGroup, node id.Node) {
 		if err == nil && r.GetError() != nil {
 			err = errors.New(r.GetError().GetMessage())
 		}
-		pg.loop.locked(func() { pg.onReservedAt(p, round, node, l, err) })
+		pg.loop.locked(func() {
+			if err == nil {
+				l.labels = r.GetNodeLabels()
+			}
+			pg.onReservedAt(p, round, node, l, err)
+		})
 	})
 }
 
@@ -282,7 +290,7 @@ func (pg *placementGroups) planAgain(p *placementGroup, failed []byte) {
 func (pg *placementGroups) answerReserved(s *session, p *placementGroup, r *mobulav1.Reply) {
 	p.reserved = func(e *mobulav1.ErrorValue) {
 		p.reserved = nil
-		r.Error = e
+		r.Error, r.NodeLabels = e, pg.labels
 		pg.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
 	}
 	if p.lane != nil {
@@ -337,7 +345,8 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 		case bundle != -1 && i != bundle || node == (id.Node{}):
 		case slices.Contains(s.reserving, node): // It replaces a lost node. Until it has the bundle, it would report the group as removed.
 		case node == pg.id:
-			here = here || fitsBundle(p.pool, i, spec.Shape)
+			here = here || fitsBundle(p.pool, i, spec.Shape) && t.selects(pg.labels)
+		case s.links[node] != nil && !t.selects(s.links[node].labels):
 		case err == nil && !fitsBundle(usable, i-max(bundle, 0), spec.Shape):
 		case !slices.Contains(t.routing.targets, node):
 			t.routing.targets = append(t.routing.targets, node)

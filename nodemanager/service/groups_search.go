@@ -26,14 +26,14 @@ type groupSearch struct {
 	peers  *peerLinks
 }
 
-// mayUse is placementGroup.visible for a group on another node. An older node does not report the namespace, so its named and detached groups
+// sees is placementGroup.visible for a group on another node. An older node does not report the namespace, so its named and detached groups
 // pass. That node checks them when it is asked over a link.
-func (j *job) mayUse(g stateapi.OwnedGroup) bool {
+func (j *job) sees(g stateapi.OwnedGroup) bool {
 	open := g.GetDetached() || g.GetInfo().GetName() != ""
 	return bytes.Equal(g.GetJobId(), j.id[:]) || open && (g.GetNamespace() == j.namespace || g.GetNamespace() == "")
 }
 
-// listPeers returns the groups that other nodes own and a job may use. It waits for a node that does not answer only if that node is known to
+// listPeers returns the groups that other nodes own and that are visible to a job. It waits for a node that does not answer only if that node is known to
 // own such a group. It warns the driver of each other node that it leaves out.
 func (gs *groupSearch) listPeers(ctx context.Context, j *job) ([]*mobulav1.PlacementGroupInfo, error) {
 	groups, omitted, err := gs.fanout.Groups(ctx, nil, func(silent []id.Node) bool {
@@ -49,7 +49,7 @@ func (gs *groupSearch) listPeers(ctx context.Context, j *job) ([]*mobulav1.Place
 		}
 	})
 	var found []*mobulav1.PlacementGroupInfo
-	for _, g := range slices.DeleteFunc(groups, func(g stateapi.OwnedGroup) bool { return !j.mayUse(g) }) {
+	for _, g := range slices.DeleteFunc(groups, func(g stateapi.OwnedGroup) bool { return !j.sees(g) }) {
 		if g.GetNamespace() != "" || bytes.Equal(g.GetJobId(), j.id[:]) {
 			found = append(found, g.GetInfo())
 			continue
@@ -63,7 +63,7 @@ func (gs *groupSearch) listPeers(ctx context.Context, j *job) ([]*mobulav1.Place
 	return found, nil
 }
 
-// knownOwners returns the nodes that own a group which a job may use, as far as this node and the control plane know. The key of a name does not
+// knownOwners returns the nodes that own a group which is visible to a job, as far as this node and the control plane know. The key of a name does not
 // show its namespace, so the owner of every named group that is not detached is included.
 func (gs *groupSearch) knownOwners(ctx context.Context, j *job) ([]id.Node, error) {
 	names, err := keysOf(ctx, gs.shared, keyspace.GroupNames, true)
@@ -92,10 +92,10 @@ func (gs *groupSearch) knownOwners(ctx context.Context, j *job) ([]id.Node, erro
 	return owners, nil
 }
 
-// findOwner looks for a group on the other nodes. If there is one that the job may use, it records the owner in the job and returns it.
+// findOwner looks for a group on the other nodes. If there is one, it records the owner in the job and returns it.
 func (gs *groupSearch) findOwner(ctx context.Context, j *job, group []byte) (*stateapi.OwnedGroup, error) {
 	groups, _, err := gs.fanout.Groups(ctx, group, func([]id.Node) bool { return true })
-	if len(groups) == 0 || !j.mayUse(groups[0]) {
+	if len(groups) == 0 {
 		return nil, err
 	}
 	gs.loop.locked(func() { j.setGroupOwner(group, groups[0].Owner) })

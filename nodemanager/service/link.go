@@ -50,11 +50,12 @@ type link struct {
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	queries            sentQueries
 
-	id          []byte     // chosen by the node that opened the link; empty if that node cannot be fenced
-	fenceable   bool       // both nodes answer fences
-	saidGoodbye bool       // the peer has closed the link on purpose
-	peerDead    bool       // the link was closed because the peer was declared dead
-	fence       *linkFence // set once this node has fenced the closed link
+	id          []byte            // chosen by the node that opened the link; empty if that node cannot be fenced
+	labels      map[string]string // the peer's labels, once it has reserved bundles over this link
+	fenceable   bool              // both nodes answer fences
+	saidGoodbye bool              // the peer has closed the link on purpose
+	peerDead    bool              // the link was closed because the peer was declared dead
+	fence       *linkFence        // set once this node has fenced the closed link
 }
 
 func newLink(node id.Node, j *job) *link {

@@ -237,10 +237,10 @@ func (p *placementGroup) unplacedBundles() *mobulav1.Demand {
 		switch last := len(d.Bundles) - 1; {
 		case p.multiNode != nil && p.multiNode.nodes[i] != (id.Node{}):
 			taken = append(taken, p.multiNode.nodes[i].String())
-		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()):
+		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()) && maps.Equal(d.Bundles[last].GetLabelSelector(), b.GetLabelSelector()):
 			d.Bundles[last].Count++
 		default:
-			d.Bundles = append(d.Bundles, &mobulav1.Demand{Resources: maps.Clone(b.GetResources()), Count: 1})
+			d.Bundles = append(d.Bundles, &mobulav1.Demand{Resources: maps.Clone(b.GetResources()), LabelSelector: maps.Clone(b.GetLabelSelector()), Count: 1})
 		}
 	}
 	if len(taken) > 0 && len(d.Bundles) > 0 {

@@ -66,6 +66,7 @@ type templateRouting struct {
 	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
 	refusals      refusalExpiry
 	groupSearched bool // all nodes have been asked for the owner of the tasks' placement group
+	returned      bool // the group's owner has returned an actor, so that it runs in this node's bundles
 	followsGroup  bool // the tasks are in a detached group, and wait for its next owner if their target is gone
 }
 

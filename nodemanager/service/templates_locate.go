@@ -7,7 +7,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/labels"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
@@ -60,27 +59,6 @@ func (tp *templateTable) locateAt(t *template, spec *scheduler.Spec, wanted id.N
 		return (&noNodeError{node: wanted}).refusal(t)
 	}
 	return nil
-}
-
-// groupOwner returns the peer that must decide where a template's tasks run in their placement group. It returns false if this node decides. p
-// is this node's record of the group, or nil.
-func (t *template) groupOwner(p *placementGroup, g *mobulav1.SchedulingStrategy_PlacementGroup, shape *resource.Shape) (id.Node, bool) {
-	bundle := int(g.GetBundleIndex())
-	elsewhere := p != nil && (p.isRemoteBundle(bundle) || p.partial && bundle == -1 && !t.routing.fromPeer && !fitsBundle(p.pool, bundle, shape))
-	if owner, known := t.job.groups[string(g.GetPlacementGroupId())]; known {
-		// The group's owner would send an actor for one of this node's bundles back, and a node cannot run its own actor for a peer.
-		staysHere := t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && bundle >= 0 && p != nil && p.lane != nil && !p.removed
-		return owner, p == nil || elsewhere || p.partial && !t.routing.fromPeer && !staysHere
-	}
-	if driverLink := t.job.driverLink; driverLink != nil {
-		return driverLink.node, elsewhere || p == nil && !t.routing.fromPeer
-	}
-	return id.Node{}, false
-}
-
-// isRemoteBundle reports whether a bundle is on another node. Only the group's owner knows on which.
-func (p *placementGroup) isRemoteBundle(bundle int) bool {
-	return p.partial && bundle >= 0 && bundle < len(p.info.GetBundles()) && len(p.info.GetBundles()[bundle].GetResources()) == 0
 }
 
 // nodeLabels returns the configured labels of a node, together with the labels that every node has.

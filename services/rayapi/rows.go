@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net"
 	"strings"
 	"time"
@@ -210,7 +211,13 @@ func placementGroupRow(g *mobulav1.PlacementGroupRow) Row {
 	info := g.GetInfo()
 	bundles := make([]Row, len(info.GetBundles()))
 	for i, b := range info.GetBundles() {
-		bundles[i] = Row{"unit_resources": quantities(b.GetResources()), "node_id": ""}
+		resources := make(map[string]int64)
+		maps.Copy(resources, b.GetResources())
+		maps.Copy(resources, b.GetNodeResources())
+		bundles[i] = Row{"unit_resources": quantities(resources), "node_id": ""}
+		if len(b.GetLabelSelector()) > 0 {
+			bundles[i]["label_selector"] = b.GetLabelSelector()
+		}
 		if i < len(info.GetBundleNodes()) {
 			bundles[i]["node_id"] = hex.EncodeToString(info.GetBundleNodes()[i])
 		}

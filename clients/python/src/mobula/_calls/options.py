@@ -89,7 +89,8 @@ _LABEL_KEY = rf"(?:[A-Za-z0-9.-]{{1,253}}/)?{_WORD}"
 _SELECTOR = rf"!?(?:{_WORD}|in\({_WORD}(?:, *{_WORD})*\))"
 
 
-def _bad_selector(selector: Mapping[str, str] | None) -> str | None:
+def bad_selector(selector: Mapping[str, str] | None) -> str | None:
+    """Returns why a label selector is invalid, or None."""
     for key, value in (selector or {}).items():
         if not isinstance(key, str) or re.fullmatch(_LABEL_KEY, key) is None:
             return (
@@ -110,7 +111,7 @@ def _bad_fallback(strategies: Sequence[Any] | None) -> str | None:
     for strategy in strategies or ():
         if not isinstance(strategy, dict) or set(strategy) != {"label_selector"}:
             return "fallback_strategy must be a list of dicts with the one key 'label_selector'"
-        wrong = _bad_selector(strategy["label_selector"])
+        wrong = bad_selector(strategy["label_selector"])
         if wrong:
             return wrong
     return None
@@ -165,7 +166,7 @@ def _placement_group_types(value: Any) -> str | None:
 _STRATEGIES = (NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupSchedulingStrategy)
 
 _COMMON = {
-    "label_selector": Option((dict, _NONE), _bad_selector),
+    "label_selector": Option((dict, _NONE), bad_selector),
     "fallback_strategy": Option((list, _NONE), _bad_fallback),
     "accelerator_type": Option((str, _NONE)),
     "memory": _quantity("memory"),
@@ -339,8 +340,8 @@ def fill_common(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
     if options.get("memory"):
         out.memory = int(options["memory"])
     for name, quantity in resources.items():
-        if quantity and name.startswith("node:") and quantity <= 1:
-            label, selector = _node_selector(name)
+        if selects_node(name, quantity):
+            label, selector = node_selector(name)
             out.label_selector[label] = selector
         elif quantity:
             out.resources[name] = units(quantity)
@@ -378,7 +379,12 @@ HEAD = "node:__internal_head__"
 """The resource name that selects the head node."""
 
 
-def _node_selector(name: str) -> tuple[str, str]:
+def selects_node(name: str, quantity: float) -> bool:
+    """Reports whether a demand for a resource stands for a label selector. A node lists one unit of each resource that names it."""
+    return name.startswith("node:") and 0 < quantity <= 1
+
+
+def node_selector(name: str) -> tuple[str, str]:
     """Returns the label and the condition that select the node that a resource names: the head, this node, or another node by its address."""
     from mobula._session.address import advertised_host
     from mobula._session.process import session

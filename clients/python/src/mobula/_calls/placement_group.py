@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
 from typing import Any
 
-from mobula._calls import options
 from mobula._calls.api import get
+from mobula._calls.bundles import check_bundles, check_selectors, decode_bundle, encode_bundles
 from mobula._calls.decorator import remote
 from mobula._calls.ids import PlacementGroupID
 from mobula._calls.strategies import PlacementGroupBase, PlacementGroupSchedulingStrategy
@@ -17,13 +16,12 @@ from mobula.exceptions import GetTimeoutError, RaySystemError
 
 VALID_PLACEMENT_GROUP_STRATEGIES = frozenset({"PACK", "SPREAD", "STRICT_PACK", "STRICT_SPREAD"})
 
-_BUNDLES = 'Bundles must be a non-empty list of resource dictionaries. For example: `[{"CPU": 1.0}, {"GPU": 1.0}]`.'
 _PREFIX = "PLACEMENT_GROUP_STRATEGY_"
 _STATES = {0: "PENDING", 1: "PENDING", 2: "CREATED", 3: "REMOVED"}
 
 
 class PlacementGroup(PlacementGroupBase):
-    """A handle of a placement group. Handles can be passed to tasks and actors. They do not keep the group alive."""
+    """A handle of a placement group. Handles can be passed to tasks, actors and other jobs. They do not keep the group alive."""
 
     @staticmethod
     def empty() -> PlacementGroup:
@@ -99,19 +97,19 @@ def placement_group(
         strategy: how the bundles are placed on nodes: PACK (the default), SPREAD, STRICT_PACK or STRICT_SPREAD.
         name: a name within the namespace, for ``get_placement_group``.
         lifetime: ``"detached"`` for a group that outlives its job.
-        bundle_label_selector: not supported. It must be None.
+        bundle_label_selector: for each bundle, the conditions on the labels of its node: ``[{"zone": "a"}, {}]``. The resources ``node:ADDRESS``
+            and ``node:__internal_head__`` in a bundle choose its node too.
         topology_strategy: not supported. It must be None.
 
     Raises ``ValueError`` for an invalid argument, and ``RaySystemError`` if the name is taken.
     """
-    if _soft_target_node_id is not None or bundle_label_selector or topology_strategy:
-        raise ValueError("_soft_target_node_id, bundle_label_selector and topology_strategy are not supported by this version of Mobula")
+    if _soft_target_node_id is not None or topology_strategy:
+        raise ValueError("_soft_target_node_id and topology_strategy are not supported by this version of Mobula")
     if strategy is None:
         strategy = "PACK"
-    if not isinstance(bundles, list):
-        raise ValueError(f"Placement group bundles must be a list, got {type(bundles)}.")
-    if not bundles:
-        raise ValueError(f"{_BUNDLES} Got empty list instead.")
+    check_bundles(bundles)
+    if bundle_label_selector:
+        check_selectors("bundle_label_selector", bundle_label_selector, len(bundles))
     if strategy not in VALID_PLACEMENT_GROUP_STRATEGIES:
         raise ValueError(f"Invalid placement group strategy {strategy}. Supported strategies are: {sorted(VALID_PLACEMENT_GROUP_STRATEGIES)}.")
     if lifetime not in (None, "detached"):
@@ -121,28 +119,10 @@ def placement_group(
         strategy=_PREFIX + strategy,
         name=name,
         detached=lifetime == "detached",
-        bundles=[session_pb2.Bundle(resources=_units(bundle)) for bundle in bundles],
+        bundles=encode_bundles(bundles, bundle_label_selector),
     )
     ask(create_placement_group=request, refused=lambda e: RaySystemError(e.message))
     return PlacementGroup(PlacementGroupID(request.placement_group_id), [dict(bundle) for bundle in bundles])
-
-
-def _units(bundle: Mapping[str, float]) -> dict[str, int]:
-    if not isinstance(bundle, Mapping):
-        raise ValueError(f"{_BUNDLES} Got the bundle {bundle!r}.")
-    units = {}
-    for name, quantity in bundle.items():
-        if not isinstance(name, str) or isinstance(quantity, bool) or not isinstance(quantity, int | float) or quantity < 0:
-            raise ValueError(f"{_BUNDLES} Got {name!r}: {quantity!r}.")
-        if quantity and not (name.startswith("node:") and name in options.machine_names()):
-            units[name] = int(quantity) if name == "memory" else options.units(quantity)
-    if not units:
-        raise ValueError(f"Bundles cannot be an empty dictionary or resources with only 0 values. Got the bundle {dict(bundle)!r}.")
-    return units
-
-
-def _quantities(units: Mapping[str, int]) -> dict[str, float]:
-    return {name: float(amount) if name == "memory" else amount / options.UNITS for name, amount in units.items()}
 
 
 def _wrong(e: value_pb2.ErrorValue) -> ValueError:
@@ -154,7 +134,7 @@ class Info:
 
     def __init__(self, info: session_pb2.PlacementGroupInfo) -> None:
         self.id = info.placement_group_id
-        self.bundles = [_quantities(bundle.resources) for bundle in info.bundles]
+        self.bundles = [decode_bundle(bundle) for bundle in info.bundles]
         self.table: dict[str, Any] = {
             "placement_group_id": info.placement_group_id.hex(),
             "name": info.name,
@@ -195,7 +175,7 @@ def get_placement_group(placement_group_name: str) -> PlacementGroup:
 
 
 def placement_group_table(placement_group: PlacementGroup | None = None) -> dict[str, Any]:
-    """Returns the state of a group, or the states of the groups on all nodes that this job can use, by id."""
+    """Returns the state of a group, or the states of the job's own groups and of its namespace's named or detached groups, by id."""
     if placement_group is not None:
         return _find(placement_group.id.binary()).table
     return {info.table["placement_group_id"]: info.table for info in _list()}

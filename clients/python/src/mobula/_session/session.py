@@ -104,6 +104,7 @@ class Session(Connection):
         self.job_id, self.node_id = welcome.job_id, welcome.node_id
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
         self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
+        self.bundle_selectors = welcome.bundle_selectors
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)

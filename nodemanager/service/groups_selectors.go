@@ -1,0 +1,82 @@
+package service
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/labels"
+)
+
+// A bundle chooses its nodes with a label selector. The group's owner applies the selectors to itself, and the control plane applies them to
+// all nodes. The work in a bundle may have a selector too, which chooses among the nodes of the bundles.
+
+// conditionsMax limits the conditions of one bundle, and selectorsMax the different selectors of a group. The control plane has the same limits.
+const conditionsMax, selectorsMax = 64, 1024
+
+// hasSelectors reports whether any bundle has a label selector.
+func hasSelectors(bundles []*mobulav1.Bundle) bool {
+	return slices.ContainsFunc(bundles, func(b *mobulav1.Bundle) bool { return len(b.GetLabelSelector()) > 0 })
+}
+
+// validateSelectors returns the reason why the selectors of a group's bundles are invalid, or "".
+func validateSelectors(bundles []*mobulav1.Bundle) string {
+	different := make(map[string]bool)
+	for i, b := range bundles {
+		selector := b.GetLabelSelector()
+		switch _, unnamed := selector[""]; {
+		case unnamed:
+			return fmt.Sprintf("the label selector of bundle %d has an empty label", i)
+		case len(selector) > conditionsMax:
+			return fmt.Sprintf("the label selector of bundle %d has %d conditions, but the limit is %d", i, len(selector), conditionsMax)
+		case len(selector) > 0:
+			different[labels.Format(selector)] = true
+		}
+	}
+	if len(different) > selectorsMax {
+		return fmt.Sprintf("the bundles have %d different label selectors, but the limit is %d", len(different), selectorsMax)
+	}
+	return ""
+}
+
+// unmetSelector describes the first bundle whose selector a node with these labels does not match. It returns "" if there is none.
+func unmetSelector(has map[string]string, bundles []*mobulav1.Bundle) string {
+	for i, b := range bundles {
+		if label, _ := labels.Unmet(has, b.GetLabelSelector()); label != "" {
+			return fmt.Sprintf("bundle %d needs a node that matches %s, and there is none", i, labels.Format(b.GetLabelSelector()))
+		}
+	}
+	return ""
+}
+
+// bundleDemand converts a bundle for the control plane.
+func bundleDemand(b *mobulav1.Bundle) *mobulav1.BundleDemand {
+	d := new(mobulav1.BundleDemand)
+	for _, name := range slices.Sorted(maps.Keys(b.GetResources())) {
+		d.Demand = append(d.Demand, &mobulav1.Quantity{Name: name, Units: b.GetResources()[name]})
+	}
+	for _, label := range slices.Sorted(maps.Keys(b.GetLabelSelector())) {
+		d.Labels = append(d.Labels, &mobulav1.NodeLabel{Name: label, Value: b.GetLabelSelector()[label]})
+	}
+	return d
+}
+
+// ignoredSelectors reports whether an older server has answered a request without applying its selectors.
+func ignoredSelectors(r *mobulav1.PlaceBundlesRequest, resp *mobulav1.PlaceBundlesResponse) bool {
+	return !resp.GetLabelsApplied() && slices.ContainsFunc(r.GetBundles(), func(b *mobulav1.BundleDemand) bool { return len(b.GetLabels()) > 0 })
+}
+
+// selects reports whether a template's tasks may run on a node with these labels. An older peer does not report its labels. It passes, and
+// applies the selector itself.
+func (t *template) selects(has map[string]string) bool {
+	label, _ := labels.Unmet(has, t.options.GetLabelSelector())
+	return label == "" || len(has) == 0 || labels.MeetsAny(has, t.options.GetFallbackStrategy())
+}
+
+// selectsNoBundle returns the error for tasks whose selector excludes the nodes of all bundles that they may use.
+func (t *template) selectsNoBundle() *mobulav1.ErrorValue {
+	e := t.fitsNoBundle("no bundle that it may use is on a node that matches " + labels.Format(t.options.GetLabelSelector()))
+	e.Hint = "choose another bundle, or give the bundle the same label selector"
+	return e
+}
