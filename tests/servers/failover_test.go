@@ -3,6 +3,7 @@ package servers
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"flag"
 	"fmt"
 	"net"
@@ -16,7 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
@@ -93,6 +96,22 @@ func (n *node) stateOf(other *node) string {
 		}
 	}
 	return ""
+}
+
+// hearsOf waits until a node lists a heartbeat of another node that has arrived after a time.
+func (n *node) hearsOf(other *node, after time.Time) {
+	n.t.Helper()
+	client, err := agent.Dial(n.t.Context(), "unix:"+n.Dir)
+	check(n.t, err)
+	defer func() { check(n.t, client.Close()) }()
+	wait.Until(n.t, "a heartbeat arrives", func() bool {
+		passed := time.Since(after)
+		listed, err := client.ListNodes(n.t.Context(), &mobulav1.ListNodesRequest{})
+		return err == nil && slices.ContainsFunc(listed.GetNodes(), func(row *mobulav1.NodeInfo) bool {
+			age := time.Duration(row.GetHeardNs())
+			return hex.EncodeToString(row.GetRecord().GetRef().GetNodeId()) == other.ID() && age > 0 && age < passed
+		})
+	})
 }
 
 func TestClusterOutlivesItsFirstHead(t *testing.T) {
@@ -259,7 +278,11 @@ func TestFailoverIsAPause(t *testing.T) {
 				p.works()
 				put(p.ctx, t, fmt.Sprint("round ", len(pauses)))
 				pauses = append(pauses, time.Since(injected).Round(time.Millisecond))
+				recovered := time.Now()
 				fault.heal(leader)
+				// Without a heartbeat between them, several faults would be one outage that is longer than a lease.
+				p.near.hearsOf(p.far, recovered)
+				p.far.hearsOf(p.near, recovered)
 			}
 			healthy(all...)
 			writes := stop()

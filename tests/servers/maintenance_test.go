@@ -169,7 +169,7 @@ func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
 	first.start()
 	harness.Get(t, work.AddRemote(p.ctx, 1, 2, mobula.Resource("old", 1)))
 	must(t, "drain", old.ID(), first.at())
-	old.AwaitExit("node is stopping")
+	old.AwaitExit("node ends") // That version has its own wording.
 	old.Binary = binary
 	old.start()
 
