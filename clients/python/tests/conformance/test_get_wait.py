@@ -171,6 +171,7 @@ def test_get_in_a_task_releases_its_cpu():
     assert ray.get(parent.remote(), timeout=60) == "child"
 
 
+@pytest.mark.mobula_only("Ray goes on waiting when a signal handler raises an ordinary exception")
 @pytest.mark.parametrize("kind", [TimeoutError, ConnectionResetError, EOFError, RuntimeError, KeyboardInterrupt])
 def test_a_time_limit_by_a_signal_ends_the_wait_and_nothing_else(kind, signal):
     def too_late(number, frame):
