@@ -93,6 +93,7 @@ nav:
   - Concepts:
       - concepts/tasks-actors-objects.md
       - concepts/scheduling.md
+      - concepts/accelerators.md
       - concepts/ownership-and-memory.md
       - concepts/fault-tolerance.md
       - concepts/security.md

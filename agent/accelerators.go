@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mobula-dev/mobula/agent/gpu"
+	"github.com/mobula-dev/mobula/internal/accelerator"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
@@ -19,11 +20,16 @@ const acceleratorPrefix = "accelerator_type:"
 // acceleratorLabels are Ray's and Mobula's labels for the type of a node's accelerators.
 var acceleratorLabels = []string{"ray.io/accelerator-type", "mobula.dev/accelerator-type"}
 
-// accelerators returns the number of GPUs of the node, and their type if it is known.
-func (a *Agent) accelerators(ctx context.Context) (count int, kind string, err error) {
+// accelerators returns the number of GPUs of the node, and their type and variable if those are known.
+func (a *Agent) accelerators(ctx context.Context) (count int, kind, variable string, err error) {
 	found, err := gpu.Detect(ctx)
 	if err != nil {
 		a.log.Warn("cannot detect GPUs", "error", err)
+	}
+	if len(found) > 0 {
+		variable = accelerator.NVIDIA
+	} else if found = gpu.DetectAMD(); len(found) > 0 {
+		variable = accelerator.AMD
 	}
 	if len(found) > resource.MaxDevices {
 		a.log.Warn("the node uses only some of the GPUs", "gpus", len(found), "used", resource.MaxDevices)
@@ -32,23 +38,23 @@ func (a *Agent) accelerators(ctx context.Context) (count int, kind string, err e
 	count = len(found)
 	if a.cfg.GPUs != nil {
 		count = *a.cfg.GPUs
-		if visible, set := os.LookupEnv(gpu.Environment); set && count > len(found) && len(found) > 0 {
-			return 0, "", fmt.Errorf("%d GPUs were requested, but %s=%s leaves %d", count, gpu.Environment, visible, len(found))
+		if visible, set := os.LookupEnv(variable); set && count > len(found) && len(found) > 0 {
+			return 0, "", "", fmt.Errorf("%d GPUs were requested, but %s=%s leaves %d", count, variable, visible, len(found))
 		}
 	}
 	if count > 0 && len(found) > 0 {
 		kind = gpu.Type(found[0].Name)
 	}
-	return count, kind, nil
+	return count, kind, variable, nil
 }
 
 // addAccelerators adds the node's GPUs to its capacity, and their type as a resource and a label.
 func (a *Agent) addAccelerators(ctx context.Context, c *capacity) error {
-	count, kind, err := a.accelerators(ctx)
+	count, kind, variable, err := a.accelerators(ctx)
 	if err != nil {
 		return err
 	}
-	c.request.GPUs = int64(count) * resource.Unit
+	c.request.GPUs, c.gpuVariable = int64(count)*resource.Unit, variable
 	c.labels = maps.Clone(a.cfg.Labels)
 	if err := checkLabels(c.labels); err != nil {
 		return err
@@ -56,7 +62,7 @@ func (a *Agent) addAccelerators(ctx context.Context, c *capacity) error {
 	if kind == "" {
 		return nil
 	}
-	if m, installed := gpu.NewMonitor(count); installed {
+	if m, installed := gpu.NewMonitor(count); installed && variable == accelerator.NVIDIA {
 		c.gpuMonitor = m
 	}
 	if _, given := c.request.Custom[acceleratorPrefix+kind]; !given {

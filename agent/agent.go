@@ -249,12 +249,12 @@ func (a *Agent) open(ctx context.Context) error {
 	if err := a.openNode(ctx, capacity); err != nil {
 		return err
 	}
+	if err := a.openMetrics(state); err != nil {
+		return err
+	}
 	a.node.AttachState(state)
 	if a.cluster != nil {
 		a.cluster.Serve(a.node, state, hasLeader)
-	}
-	if err := a.openMetrics(state); err != nil {
-		return err
 	}
 	if a.listener, err = listen(filepath.Join(a.cfg.Dir, nodeSocketName)); err != nil {
 		return fmt.Errorf("listen for drivers: %w", err)
@@ -370,7 +370,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		Labels: capacity.labels, Memory: capacity.memory, Logs: a.logs, SpillDir: spillDir, SpillBytes: spillBytes,
 		Logger: a.log, Tracer: a.tracer, OwnerGone: a.cfg.OwnerGone, FinalOutput: finalOutput, ControlPlane: a.records, OwnProcess: true,
 		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv, Shutdown: a.cfg.Shutdown, Persistent: a.cfg.Durable, PreviousEpoch: a.previousEpoch,
-		GPUMonitor: capacity.gpuMonitor, JobBytes: a.cfg.Limits.JobBytes, JobTasks: a.cfg.Limits.JobTasks,
+		GPUVariable: capacity.gpuVariable, GPUMonitor: capacity.gpuMonitor, JobBytes: a.cfg.Limits.JobBytes, JobTasks: a.cfg.Limits.JobTasks,
 	}
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	if a.cluster != nil {
@@ -384,11 +384,12 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 
 // capacity holds the resources, labels and memory limits of a node.
 type capacity struct {
-	request    resource.Request
-	storeBytes uint64
-	labels     map[string]string
-	memory     oom.Config
-	gpuMonitor service.GPUMonitor // nil unless the load of the GPUs can be measured
+	request     resource.Request
+	storeBytes  uint64
+	labels      map[string]string
+	memory      oom.Config
+	gpuVariable string             // selects among the detected GPUs; empty if there are none
+	gpuMonitor  service.GPUMonitor // nil unless the load of the GPUs can be measured
 }
 
 // capacity takes the values that the configuration leaves open from the machine, and validates the others.

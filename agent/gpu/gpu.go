@@ -1,6 +1,6 @@
-// Package gpu finds the NVIDIA GPUs that this process may use, and reads their load.
+// Package gpu finds the NVIDIA and AMD GPUs that this process may use, and reads the load of NVIDIA's.
 //
-// It reads the driver's directory in /proc, which takes microseconds. If that directory is hidden, it runs nvidia-smi with a timeout. It
+// It reads NVIDIA's directory in /proc, which takes microseconds. If that directory is hidden, it runs nvidia-smi with a timeout. It
 // loads no driver library. Like CUDA, it ignores the GPUs that CUDA_VISIBLE_DEVICES leaves out.
 package gpu
 
@@ -36,7 +36,7 @@ const Environment = "CUDA_VISIBLE_DEVICES"
 // askTimeout limits nvidia-smi, which takes seconds if the driver has to initialize a GPU. The whole node must start within a minute.
 const askTimeout = 40 * time.Second
 
-// Detect returns the GPUs that this process may use, in the order of CUDA_VISIBLE_DEVICES, or else in bus order. On a machine without
+// Detect returns the NVIDIA GPUs that this process may use, in the order of CUDA_VISIBLE_DEVICES, or else in bus order. On a machine without
 // NVIDIA's driver it returns no GPUs and no error.
 func Detect(ctx context.Context) ([]Device, error) {
 	all, err := All(ctx)

@@ -2,23 +2,10 @@ package resource
 
 import (
 	"fmt"
-	"math"
-	"math/bits"
+	"slices"
+
+	"github.com/mobula-dev/mobula/internal/accelerator"
 )
-
-// Devices is a set of GPUs by index, bit i for device i.
-type Devices uint64
-
-// Len returns the number of devices.
-func (d Devices) Len() int { return bits.OnesCount64(uint64(d)) }
-
-// Append appends the indices in ascending order.
-func (d Devices) Append(to []uint32) []uint32 {
-	for rest := uint64(d); rest != 0; rest &= rest - 1 {
-		to = append(to, uint32(bits.TrailingZeros64(rest)))
-	}
-	return to
-}
 
 // Ledger tracks the total, free and taken resources of a node. For every column, free + taken = total.
 //
@@ -27,8 +14,8 @@ func (d Devices) Append(to []uint32) []uint32 {
 // again.
 type Ledger struct {
 	set                *Set
-	total, free, taken []int64 // by column; columns beyond the last one of the capacity are absent and count as zero
-	devices            []int64 // free part of each GPU, in units
+	total, free, taken []int64                 // by column; columns beyond the last one of the capacity are absent and count as zero
+	devices            map[Column]deviceColumn // the columns that consist of numbered devices
 }
 
 // NewLedger returns the ledger of a node with the given capacity, all of it free. The error is an *Error.
@@ -39,6 +26,28 @@ func (s *Set) NewLedger(capacity Request) (*Ledger, error) {
 	if capacity.GPUs > MaxDevices*Unit {
 		return nil, &Error{Resource: s.Name(GPU), Quantity: capacity.GPUs, Err: ErrTooMany}
 	}
+	l, err := s.newLedger(capacity)
+	if err != nil {
+		return nil, err
+	}
+	for c, total := range l.total {
+		if accelerator.Is(s.names[c]) {
+			l.setDevices(Column(c), accelerator.Split(total))
+		}
+	}
+	return l, nil
+}
+
+// setDevices gives a column its devices, all of them free.
+func (l *Ledger) setDevices(c Column, units []int64) {
+	if l.devices == nil {
+		l.devices = make(map[Column]deviceColumn)
+	}
+	l.devices[c] = deviceColumn{total: units, free: slices.Clone(units)}
+}
+
+// newLedger returns a ledger without devices.
+func (s *Set) newLedger(capacity Request) (*Ledger, error) {
 	needs, err := s.needs(capacity)
 	if err != nil {
 		return nil, err
@@ -52,10 +61,6 @@ func (s *Set) NewLedger(capacity Request) (*Ledger, error) {
 		l.total[n.column] = n.amount
 	}
 	l.free = append([]int64(nil), l.total...)
-	l.devices = make([]int64, capacity.GPUs/Unit)
-	for i := range l.devices {
-		l.devices[i] = Unit
-	}
 	return l, nil
 }
 
@@ -85,7 +90,12 @@ func (l *Ledger) Fits(s *Shape) bool {
 			return false
 		}
 	}
-	return s.gpu == 0 || l.pick(s.gpu) != 0
+	for i := range s.devices {
+		if c := s.devices[i].column; !s.packs(c, l.devices[c].free) {
+			return false
+		}
+	}
+	return true
 }
 
 // FitsWith reports whether s would fit if the shape given were released. For GPUs it compares only the sum, so the result may be true
@@ -105,23 +115,7 @@ func (l *Ledger) CountFitting(s *Shape, limit int) int {
 	for _, n := range s.needs {
 		room = min(room, max(0, at(l.free, n.column))/n.amount)
 	}
-	if s.gpu > 0 && room > 0 {
-		room = min(room, l.countFittingGPUs(s.gpu))
-	}
-	return int(room)
-}
-
-// countFittingGPUs returns how many times pick would find an amount of GPU.
-func (l *Ledger) countFittingGPUs(amount int64) int64 {
-	times, whole := int64(0), int64(0)
-	for _, f := range l.devices {
-		times += f / amount
-		whole += f / Unit
-	}
-	if amount < Unit {
-		return times
-	}
-	return whole * Unit / amount
+	return int(l.countOnDevices(s, room))
 }
 
 // Oversubscribed reports whether any column that s needs has a negative free amount.
@@ -134,21 +128,25 @@ func (l *Ledger) Oversubscribed(s *Shape) bool {
 	return false
 }
 
-// Acquire takes the resources of a shape and returns the GPUs that it chose. If the shape does not fit, it changes nothing and returns
+// Acquire takes the resources of a shape and returns the devices that it chose. If the shape does not fit, it changes nothing and returns
 // false.
 func (l *Ledger) Acquire(s *Shape) (Devices, bool) {
 	if !l.Fits(s) {
-		return 0, false
+		return nil, false
 	}
+	d, _ := l.Choose(s, nil)
+	l.AcquireOn(s, d)
+	return d, true
+}
+
+// AcquireOn takes the resources of a shape that fits, with free devices that Choose or Substitute has returned.
+func (l *Ledger) AcquireOn(s *Shape, d Devices) {
 	for _, n := range s.needs {
 		l.move(n.column, n.amount)
 	}
-	if s.gpu == 0 {
-		return 0, true
+	for _, share := range d {
+		l.devices[share.Column].free[share.Index] -= share.Units
 	}
-	d := l.pick(s.gpu)
-	l.moveDevices(d, min(s.gpu, Unit))
-	return d, true
 }
 
 // Release reverses Acquire. d must be the devices that Acquire returned.
@@ -156,8 +154,8 @@ func (l *Ledger) Release(s *Shape, d Devices) {
 	for _, n := range s.needs {
 		l.move(n.column, -n.amount)
 	}
-	if d != 0 {
-		l.moveDevices(d, -min(s.gpu, Unit))
+	for _, share := range d {
+		l.devices[share.Column].free[share.Index] += share.Units
 	}
 }
 
@@ -183,39 +181,6 @@ func (l *Ledger) move(c Column, amount int64) {
 	l.taken[c] += amount
 }
 
-func (l *Ledger) moveDevices(d Devices, amount int64) {
-	for rest := uint64(d); rest != 0; rest &= rest - 1 {
-		l.devices[bits.TrailingZeros64(rest)] -= amount
-	}
-}
-
-// pick chooses devices for an amount of GPU, or none if there are not enough. A fraction goes to the device with the least free capacity
-// that is enough, so that whole devices stay available. Whole GPUs are the free devices with the lowest indices.
-func (l *Ledger) pick(amount int64) Devices {
-	if amount < Unit {
-		best, free := -1, int64(math.MaxInt64)
-		for i, f := range l.devices {
-			if f >= amount && f < free {
-				best, free = i, f
-			}
-		}
-		if best < 0 {
-			return 0
-		}
-		return 1 << best
-	}
-	var d Devices
-	for i, f := range l.devices {
-		if f == Unit {
-			d |= 1 << i
-			if amount -= Unit; amount == 0 {
-				return d
-			}
-		}
-	}
-	return 0
-}
-
 // Shortage describes a resource of which there is too little for a shape.
 type Shortage struct {
 	// Resource is the name of the column.
@@ -228,13 +193,17 @@ type Shortage struct {
 
 // String formats the shortage for users.
 func (s Shortage) String() string {
-	return fmt.Sprintf("%s: needs %s, free %s of %s", s.Resource, Format(s.Column, s.Need), Format(s.Column, s.Free), Format(s.Column, s.Total))
+	text := fmt.Sprintf("%s: needs %s, free %s of %s", s.Resource, Format(s.Column, s.Need), Format(s.Column, s.Free), Format(s.Column, s.Total))
+	if s.Need <= s.Free && accelerator.Is(s.Resource) {
+		text += ", but fractions of different devices do not add up"
+	}
+	return text
 }
 
 // Infeasible reports whether a shape can never fit on this node, and returns the first resource that prevents it.
 func (l *Ledger) Infeasible(s *Shape) (Shortage, bool) {
 	for _, n := range s.needs {
-		if l.Total(n.column) < n.amount {
+		if l.Total(n.column) < n.amount || !s.packs(n.column, l.devices[n.column].total) {
 			return l.shortage(n), true
 		}
 	}
@@ -246,7 +215,7 @@ func (l *Ledger) Infeasible(s *Shape) (Shortage, bool) {
 func (l *Ledger) Short(s *Shape) []Shortage {
 	var short []Shortage
 	for _, n := range s.needs {
-		if l.Free(n.column) < n.amount || n.column == GPU && l.pick(n.amount) == 0 {
+		if l.Free(n.column) < n.amount || !s.packs(n.column, l.devices[n.column].free) {
 			short = append(short, l.shortage(n))
 		}
 	}
@@ -266,16 +235,9 @@ func (l *Ledger) Check() error {
 		if l.taken[c] < 0 || Column(c) != CPU && l.free[c] < 0 {
 			return fmt.Errorf("%s: taken %d, free %d of %d", l.set.names[c], l.taken[c], l.free[c], l.total[c])
 		}
-	}
-	var sum int64
-	for i, f := range l.devices {
-		if f < 0 || f > Unit {
-			return fmt.Errorf("device %d has %d units free", i, f)
+		if err := l.checkDevices(Column(c)); err != nil {
+			return err
 		}
-		sum += f
-	}
-	if sum != l.free[GPU] {
-		return fmt.Errorf("devices have %d units free, the GPU column %d", sum, l.free[GPU])
 	}
 	return nil
 }

@@ -1,28 +1,34 @@
 package resource
 
+import (
+	"slices"
+
+	"github.com/mobula-dev/mobula/internal/accelerator"
+)
+
 // Pool holds the resources of a placement group, which are reserved together and divided into bundles. Each bundle has its own Ledger.
 // The bundles' resources were taken from the node's Ledger when the pool was reserved. A Pool supplies no resources until Open is
 // called.
 type Pool struct {
 	bundles []*Ledger
+	devices []Devices // by bundle, once the pool has been opened
 	total   Request
 	open    bool
 }
 
 // NewPool returns a closed pool with the given bundles. If a bundle is invalid, the error is an *Error.
 func (s *Set) NewPool(bundles []Request) (*Pool, error) {
-	p := &Pool{total: Request{Custom: make(map[string]int64)}}
+	p := &Pool{total: Request{Custom: make(map[string]int64), bundled: make(map[string][]int64)}}
 	for _, b := range bundles {
-		if _, err := s.needs(b); err != nil {
-			return nil, err
-		}
-		whole := b
-		whole.GPUs = 0 // counted by device, in Open
-		l, err := s.NewLedger(whole)
+		l, err := s.newLedger(b)
 		if err != nil {
 			return nil, err
 		}
-		l.total[GPU] = b.GPUs
+		for c, units := range l.total {
+			if name := s.names[c]; units > 0 && accelerator.Is(name) {
+				p.total.bundled[name] = append(p.total.bundled[name], units)
+			}
+		}
 		p.bundles = append(p.bundles, l)
 		p.total.CPUs += b.CPUs
 		p.total.GPUs += b.GPUs
@@ -31,44 +37,56 @@ func (s *Set) NewPool(bundles []Request) (*Pool, error) {
 			p.total.Custom[name] += units
 		}
 	}
-	if p.total.GPUs > Unit { // bundles share no device unless one device is enough for all
-		p.total.GPUs = 0
-		for _, b := range bundles {
-			p.total.GPUs += (b.GPUs + Unit - 1) / Unit * Unit
-		}
-	}
 	if _, err := s.needs(p.total); err != nil {
 		return nil, err
 	}
 	return p, nil
 }
 
-// Total returns the resources that must be taken from the node for all bundles together.
+// Total returns the resources that must be taken from the node for all bundles together. Its Shape keeps the fraction of each bundle
+// on one device.
 func (p *Pool) Total() Request { return p.total }
 
 // Opened reports whether the pool supplies resources.
 func (p *Pool) Opened() bool { return p.open }
 
-// Open makes the pool's resources available. The caller must have taken Total from the node. devices are the GPUs that it got, which are
-// assigned to the bundles in order.
+// Open makes the pool's resources available. The caller must have taken Total from the node. devices are the devices that it got.
+// Shares of equal size are assigned to the bundles in order.
 func (p *Pool) Open(devices Devices) {
 	p.open = true
-	indices := devices.Append(nil)
-	shared := len(indices) == 1 && p.total.GPUs <= Unit
-	for _, l := range p.bundles {
-		amount := l.total[GPU]
-		l.free[GPU] = amount
-		l.devices = make([]int64, MaxDevices)
-		for amount > 0 && len(indices) > 0 {
-			part := min(amount, Unit)
-			l.devices[indices[0]] = part
-			amount -= part
-			if !shared {
-				indices = indices[1:]
-			}
+	unassigned := make(map[Share]Devices) // by column and size
+	for _, share := range devices {
+		size := Share{Column: share.Column, Units: share.Units}
+		unassigned[size] = append(unassigned[size], share)
+	}
+	p.devices = make([]Devices, len(p.bundles))
+	for i, share := range devices {
+		if i == 0 || devices[i-1].Column != share.Column {
+			p.assign(share.Column, unassigned)
 		}
 	}
 }
+
+// assign gives each bundle its devices of one column.
+func (p *Pool) assign(c Column, unassigned map[Share]Devices) {
+	for b, l := range p.bundles {
+		var units []int64
+		for _, part := range accelerator.Split(l.Total(c)) {
+			size := Share{Column: c, Units: part}
+			share := unassigned[size][0]
+			unassigned[size] = unassigned[size][1:]
+			units = append(units, make([]int64, max(0, int(share.Index)+1-len(units)))...)
+			units[share.Index] = part
+			p.devices[b] = append(p.devices[b], share)
+		}
+		if units != nil {
+			l.setDevices(c, units)
+		}
+	}
+}
+
+// DevicesFrom returns the devices of one bundle and all later ones. The pool must have been opened.
+func (p *Pool) DevicesFrom(bundle int) Devices { return slices.Concat(p.devices[bundle:]...) }
 
 // Close stops the pool from supplying resources.
 func (p *Pool) Close() { p.open = false }

@@ -1,7 +1,7 @@
 // Package resource accounts for the CPUs, memory, GPUs and custom resources of a node, in exact fixed-point numbers.
 //
 // A Set interns resource names to columns, and requests to Shapes. A Ledger is a dense vector of columns. The operations of the hot path
-// (Fits, Acquire and Release) are therefore a few additions and allocate nothing.
+// (Fits, Acquire and Release) are therefore a few additions and, unless they choose devices, allocate nothing.
 //
 // The package is pure. It uses no I/O, clock, goroutine or lock, and does not depend on map order. A Set, its Shapes and its Ledgers
 // have one caller, which holds the node's lock. Set.Shape, Set.NewLedger and Units validate external input, and all other functions
@@ -15,10 +15,12 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/mobula-dev/mobula/internal/accelerator"
 )
 
 // Unit is one CPU, one GPU or one of a custom resource in fixed-point numbers. Memory is counted in bytes.
-const Unit = 10_000
+const Unit = accelerator.Unit
 
 // Limits on external input. They keep the sums of a Ledger from overflowing. 2^40 units (a hundred million CPUs) oversubscribed 2^22
 // times, or 2^50 bytes (a pebibyte) taken once, stay below 2^63.
@@ -27,7 +29,7 @@ const (
 	MaxQuantity = 1 << 40
 	// MaxMemory is the largest amount of memory in bytes.
 	MaxMemory = 1 << 50
-	// MaxDevices is the most GPUs that a node can have. It is the number of bits in Devices.
+	// MaxDevices is the most GPUs that a node can have.
 	MaxDevices = 64
 	// MaxNameBytes is the length of the longest name of a custom resource.
 	MaxNameBytes = 256
@@ -107,6 +109,8 @@ type Request struct {
 	Memory int64
 	// Custom maps the names of custom resources to units of 1/Unit.
 	Custom map[string]int64
+
+	bundled map[string][]int64 // only in the total of a Pool: the amount of each bundle, for each accelerator
 }
 
 // need is one column of a shape; its amount is above zero.
@@ -117,10 +121,10 @@ type need struct {
 
 // Shape is an interned, immutable resource request. Equal requests to one Set yield the same pointer.
 type Shape struct {
-	needs []need // by column, without zeros
-	gpu   int64  // amount in the GPU column
-	cpu   int64  // amount in the CPU column
-	set   *Set
+	needs   []need       // by column, without zeros
+	devices []deviceNeed // the needs that are for accelerators
+	cpu     int64        // amount in the CPU column
+	set     *Set
 }
 
 // Need returns the amount in a column.
@@ -142,10 +146,12 @@ func (s *Shape) Len() int { return len(s.needs) }
 // At returns the ith column that the shape needs, in column order, and the needed amount.
 func (s *Shape) At(i int) (Column, int64) { return s.needs[i].column, s.needs[i].amount }
 
-// Within reports whether the shape needs at most as much of each resource as o, and exactly the same amount of GPU.
+// Within reports whether the shape needs at most as much of each resource as o, and exactly the same amount of each accelerator.
 func (s *Shape) Within(o *Shape) bool {
-	if s.gpu != o.gpu {
-		return false
+	for _, n := range o.devices {
+		if s.Need(n.column) != o.Need(n.column) {
+			return false
+		}
 	}
 	for _, n := range s.needs {
 		if o.Need(n.column) < n.amount {
@@ -212,19 +218,19 @@ func (s *Set) Len() int { return len(s.names) }
 
 // Shape checks a request and interns it. The error is an *Error.
 func (s *Set) Shape(r Request) (*Shape, error) {
-	if r.GPUs > Unit && r.GPUs%Unit != 0 {
+	if r.GPUs > Unit && r.GPUs%Unit != 0 && r.bundled == nil {
 		return nil, &Error{Resource: s.Name(GPU), Quantity: r.GPUs, Err: ErrFraction}
 	}
 	needs, err := s.needs(r)
 	if err != nil {
 		return nil, err
 	}
-	key := shapeKey(needs)
+	shape := &Shape{needs: needs, devices: s.deviceNeeds(r, needs), set: s}
+	key := shape.key()
 	if known, ok := s.shapes[key]; ok {
 		return known, nil
 	}
-	shape := &Shape{needs: needs, set: s}
-	shape.cpu, shape.gpu = shape.Need(CPU), shape.Need(GPU)
+	shape.cpu = shape.Need(CPU)
 	s.shapes[key] = shape
 	return shape, nil
 }
@@ -309,12 +315,18 @@ func checkQuantity(name string, quantity int64, memory bool) error {
 	return nil
 }
 
-// shapeKey encodes needs as a map key.
-func shapeKey(needs []need) string {
-	key := make([]byte, 0, len(needs)*10)
-	for _, n := range needs {
+// key encodes the shape as a map key.
+func (s *Shape) key() string {
+	key := binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(s.needs)*10), uint16(len(s.needs)))
+	for _, n := range s.needs {
 		key = binary.BigEndian.AppendUint16(key, uint16(n.column))
 		key = binary.BigEndian.AppendUint64(key, uint64(n.amount))
+	}
+	for _, n := range s.devices {
+		for _, units := range n.Fractions {
+			key = binary.BigEndian.AppendUint16(key, uint16(units))
+		}
+		key = append(key, 0, 0)
 	}
 	return string(key)
 }

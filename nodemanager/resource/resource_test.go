@@ -139,13 +139,18 @@ func TestFractionsShareOneDeviceAndWholeOnesStayWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	take := func(units int64, want Devices, ok bool) *Shape {
+	take := func(units int64, want uint64, ok bool) *Shape {
 		t.Helper()
 		s, err := set.Shape(Request{GPUs: units})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, fits := l.Acquire(s); got != want || fits != ok {
+		devices, fits := l.Acquire(s)
+		got := uint64(0) // one bit for each device
+		for _, i := range devices.Indexes(GPU) {
+			got |= 1 << i
+		}
+		if got != want || fits != ok {
 			t.Errorf("take of %s: %b, %t; want %b, %t", s, got, fits, want, ok)
 		}
 		return s
@@ -162,13 +167,10 @@ func TestFractionsShareOneDeviceAndWholeOnesStayWhole(t *testing.T) {
 	if short := l.Short(half); len(short) != 1 || short[0].String() != "GPU: needs 0.5, free 0 of 4" {
 		t.Errorf("short of %v", short)
 	}
-	l.Release(half, 1)
+	l.Release(half, Devices{{Column: GPU, Units: Unit / 2}})
 	take(Unit/2, 1, true)
 	if err := l.Check(); err != nil {
 		t.Error(err)
-	}
-	if got := Devices(12).Append(nil); !slices.Equal(got, []uint32{2, 3}) || Devices(12).Len() != 2 {
-		t.Errorf("devices of 12: %v", got)
 	}
 }
 
@@ -197,6 +199,24 @@ func TestCountFittingRespectsDeviceBoundaries(t *testing.T) {
 	for gpus, want := range map[int64]int{Unit: 1, 2 * Unit: 0, Unit / 2: 4, Unit * 3 / 4: 1} { // half, half and one are free
 		if got := l.CountFitting(shape(gpus), 100); got != want {
 			t.Errorf("room for %d of %v GPUs, want %d", got, float64(gpus)/Unit, want)
+		}
+	}
+}
+
+func TestAnyAmountOfAnotherAcceleratorCanBeDeclaredAndReserved(t *testing.T) {
+	t.Parallel()
+	for capacity, numbered := range map[int64]int{25_000: 2, 128 * Unit: 2, MaxQuantity: 0} {
+		set, bundle := NewSet(), Request{GPUs: Unit, Custom: map[string]int64{"TPU": 15_000}}
+		l, errLedger := set.NewLedger(Request{GPUs: Unit, Custom: map[string]int64{"TPU": capacity}})
+		pool, errPool := set.NewPool([]Request{{}, bundle})
+		shape, errShape := set.Shape(bundle)
+		if err := errors.Join(errLedger, errPool, errShape); err != nil {
+			t.Fatal(err)
+		}
+		reserved, _ := l.Acquire(shape)
+		pool.Open(reserved)
+		if got, ok := pool.Bundle(1)[0].Acquire(shape); !ok || len(got) != 1+numbered || !slices.Equal(got, reserved) || l.Check() != nil {
+			t.Errorf("of %d units, %v are reserved and %v acquired", capacity, reserved, got)
 		}
 	}
 }
@@ -275,8 +295,8 @@ func ledgerMachine(t *rapid.T) {
 				t.Fatalf("fits is %t, short %v, room %d", fits, l.Short(s), room)
 			}
 			devices, ok := l.Acquire(s)
-			if ok != fits || ok && int64(devices.Len()) != (s.Need(GPU)+Unit-1)/Unit {
-				t.Fatalf("fits is %t, take %t with devices %b", fits, ok, devices)
+			if ok != fits || ok && int64(len(devices)) != (s.Need(GPU)+Unit-1)/Unit {
+				t.Fatalf("fits is %t, take %t with devices %v", fits, ok, devices)
 			}
 			if ok {
 				holds = append(holds, hold{shape: s, devices: devices})
@@ -323,7 +343,7 @@ func ledgerMachine(t *rapid.T) {
 
 // checkAgainstHolds adds up what is held and compares it with the ledger.
 func checkAgainstHolds(t *rapid.T, l *Ledger, holds []hold) {
-	used := make([]int64, len(l.devices))
+	used := make([]int64, len(l.FreeDevices(GPU)))
 	for c := range Column(l.Columns()) {
 		free := l.Total(c)
 		for _, h := range holds {
@@ -336,13 +356,13 @@ func checkAgainstHolds(t *rapid.T, l *Ledger, holds []hold) {
 		}
 	}
 	for _, h := range holds {
-		for _, d := range h.devices.Append(nil) {
+		for _, d := range h.devices.Indexes(GPU) {
 			used[d] += min(Unit, h.shape.Need(GPU))
 		}
 	}
 	for d, u := range used {
-		if u > Unit || l.devices[d] != Unit-u {
-			t.Fatalf("device %d: %d used, %d free", d, u, l.devices[d])
+		if u > Unit || l.FreeDevices(GPU)[d] != Unit-u {
+			t.Fatalf("device %d: %d used, %d free", d, u, l.FreeDevices(GPU)[d])
 		}
 	}
 }

@@ -21,7 +21,7 @@ func (s *Set) Sweep(node *Ledger, live iter.Seq[*Shape]) {
 		if shape == nil {
 			continue
 		}
-		s.shapes[shapeKey(shape.needs)] = shape
+		s.shapes[shape.key()] = shape
 		for _, n := range shape.needs {
 			used[n.column] = true
 		}

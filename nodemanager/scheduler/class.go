@@ -62,9 +62,10 @@ type Spec struct {
 
 // Class is an interned Spec of a job. It has a queue, the lanes that serve the queue, and the measured run time of its tasks.
 type Class struct {
-	spec  Spec
-	job   *Job
-	group *group
+	spec   Spec
+	job    *Job
+	group  *group
+	claims *claims // those of the scheduler
 	// ledgers are the sources of the class's resources, in the order in which they are tried. There is only one unless any bundle of a pool
 	// may be used.
 	ledgers  []*resource.Ledger
@@ -237,9 +238,9 @@ func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 }
 
 func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
-	c := &Class{spec: spec, job: j, depth: 1, noPipeline: spec.Actor || spec.NoPipeline}
+	c := &Class{spec: spec, job: j, claims: &s.claims, depth: 1, noPipeline: spec.Actor || spec.NoPipeline}
 	c.lanes.place, c.notFull.place = ofClass, notFull
-	c.group = j.group(spec.Kind, spec.Env, spec.Actor)
+	c.group = j.group(spec.Kind, spec.Env, spec.Actor, spec.Shape.HasDevices())
 	c.group.classes = append(c.group.classes, c)
 	c.ledgers = []*resource.Ledger{s.ledger}
 	if spec.Pool != nil {

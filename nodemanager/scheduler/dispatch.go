@@ -14,11 +14,15 @@ func (s *Scheduler) dispatch(now int64) {
 	}
 	s.updateReservation(now)
 	for c := s.pick(now); c != nil; c = s.pick(now) {
-		if c.group.pick() == nil {
+		switch {
+		case c.worker() != nil:
+			s.openLane(c, c.slot(), now)
+		case s.atWorkerLimit():
 			s.stop(s.evictable())
-			continue
+		default:
+			s.startIfNeeded(c, now)
+			s.endTurn(c)
 		}
-		s.openLane(c, now)
 	}
 	s.fillNewLanes(now)
 	for more := true; more; { // one worker per class in each round
@@ -44,7 +48,7 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 		s.dispatch(now) // other classes of the group may also be waiting for this worker
 	}
 	for c.queue.n > 0 && s.runnable(c) {
-		s.openLane(c, now)
+		s.openLane(c, c.slot(), now)
 	}
 	s.fillNewLanes(now)
 	for more := true; more; {
@@ -103,18 +107,18 @@ func (s *Scheduler) reportBlocked(now int64) {
 
 // runnable reports whether a lane can be opened for a class now.
 func (s *Scheduler) runnable(c *Class) bool {
-	return c.group.pick() != nil && s.fits(c) && !s.reserve.forbids(s.ledger, c)
+	return c.worker() != nil && s.fits(c) && !s.reserve.forbids(s.ledger, c)
 }
 
 // ensureWorker starts a worker for a class whose queued tasks lack only a worker, and reports whether it started one.
 func (s *Scheduler) ensureWorker(c *Class, now int64) bool {
-	return c.queue.n > 0 && c.group.pick() == nil && s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.startIfNeeded(c, now)
+	return c.queue.n > 0 && c.worker() == nil && s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.startIfNeeded(c, now)
 }
 
 // displaces reports whether a class lacks only a worker, and an idle worker of another group must be stopped to stay within MaxWorkers.
 func (s *Scheduler) displaces(c *Class, now int64) bool {
 	g := c.group
-	return s.atWorkerLimit() && s.stopping == 0 && g.starting == 0 && now >= g.retryAt && g.pick() == nil &&
+	return s.atWorkerLimit() && s.stopping == 0 && g.starting == 0 && now >= g.retryAt && c.worker() == nil &&
 		s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.evictable() != nil
 }
 
@@ -145,7 +149,7 @@ func (c *Class) oversubscribed() bool {
 }
 
 // pick returns the class that gets the next lane, or nil. It is the first runnable class in the ring of the job with the best claim. The
-// class may need an idle worker of another group to be evicted first.
+// class may need an idle worker of another group to be evicted first, or a worker with its devices to be started.
 func (s *Scheduler) pick(now int64) *Class {
 	var best *Class
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
@@ -153,7 +157,7 @@ func (s *Scheduler) pick(now int64) *Class {
 			continue
 		}
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
-			if s.runnable(c) || s.displaces(c, now) {
+			if s.runnable(c) || s.displaces(c, now) || c.group.devices && s.startsInTurn(c, now) {
 				best = c
 				break
 			}

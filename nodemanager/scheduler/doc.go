@@ -80,4 +80,9 @@
 // A worker is started when a task fits but has no worker, up to MaxStarting at a time and MaxWorkers in total. Idle workers are stopped.
 // Failed starts are retried with backoff. After StartAttempts consecutive failures, the group's queued tasks are returned to the caller
 // (effect StartFailed).
+//
+// # Devices
+//
+// An isolated worker for work with accelerators is bound to its devices before it starts, and runs only lanes with exactly those devices.
+// Such workers form groups of their own. See claims for how the devices are chosen.
 package scheduler

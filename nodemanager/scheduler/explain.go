@@ -104,7 +104,7 @@ func (s *Scheduler) explainQueued(e *Explanation, c *Class, now int64) {
 		e.ReservedFor = s.reserve.class
 	}
 	e.Contested = len(c.lanes.lanes) > 0 && s.contested(c)
-	if g := c.group; g.pick() == nil {
+	if g := c.group; c.worker() == nil {
 		switch {
 		case g.starting > 0:
 			e.NoWorker = fmt.Sprintf("%d workers are starting", g.starting)
@@ -126,7 +126,7 @@ func (s *Scheduler) LacksWorker(j *Job) (lacks, atLimit bool) {
 		if c.spec.Shape.Empty() && c.running >= s.cfg.MaxZeroResourceLanes {
 			return true, true
 		}
-		lacks = lacks || s.fits(c) && c.group.pick() == nil
+		lacks = lacks || s.fits(c) && c.worker() == nil
 	}
 	return lacks, lacks && s.atWorkerLimit()
 }
@@ -136,7 +136,7 @@ func (s *Scheduler) LacksWorker(j *Job) (lacks, atLimit bool) {
 func (j *Job) AtStartLimit(s *Scheduler) (finished uint64, waits bool) {
 	if s.starting >= s.cfg.MaxStarting && !s.atWorkerLimit() {
 		for c := j.ring.first; c != nil && !waits; c = c.ringLinks.next {
-			waits = s.fits(c) && c.group.pick() == nil && c.needsStart(s.cfg.MaxZeroResourceLanes)
+			waits = s.fits(c) && c.worker() == nil && c.needsStart(s.cfg.MaxZeroResourceLanes)
 		}
 	}
 	return s.startsFinished, waits
@@ -151,7 +151,7 @@ func (c *Class) AtWorkerLimit(s *Scheduler) bool {
 	if c.spec.Shape.Empty() && c.running >= s.cfg.MaxZeroResourceLanes {
 		return true
 	}
-	return s.atWorkerLimit() && s.idle.n == 0 && c.group.pick() == nil && s.fits(c)
+	return s.atWorkerLimit() && s.idle.n == 0 && c.worker() == nil && s.fits(c)
 }
 
 // holders lists the classes that hold some of a column, grouped by job, oldest job first.

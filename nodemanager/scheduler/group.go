@@ -2,12 +2,13 @@ package scheduler
 
 import "slices"
 
-// group is a set of interchangeable workers of one job.
+// group is a set of workers of one job that are interchangeable, except for their devices.
 type group struct {
 	job      *Job
 	kind     Kind
 	env      string
 	actors   bool // shared groups only: the worker hosts actors, not tasks
+	devices  bool // isolated groups only: each worker is bound to devices
 	classes  []*Class
 	shared   *Worker   // shared groups only: the ready worker, or nil
 	idle     []*Worker // isolated groups only: ready workers without a lane, most recently used last
@@ -25,14 +26,14 @@ func (g *group) links() *links[group] { return &g.unused }
 
 // group finds or creates a group. The search is linear because a job has few groups. Isolated actors need no separate group, because
 // their workers are stopped when they die.
-func (j *Job) group(kind Kind, env string, actors bool) *group {
-	actors = actors && kind == Shared
+func (j *Job) group(kind Kind, env string, actors, devices bool) *group {
+	actors, devices = actors && kind == Shared, devices && kind == Isolated
 	for _, g := range j.groups {
-		if g.kind == kind && g.env == env && g.actors == actors {
+		if g.kind == kind && g.env == env && g.actors == actors && g.devices == devices {
 			return g
 		}
 	}
-	g := &group{job: j, kind: kind, env: env, actors: actors}
+	g := &group{job: j, kind: kind, env: env, actors: actors, devices: devices}
 	j.groups = append(j.groups, g)
 	return g
 }
@@ -85,7 +86,15 @@ func (g *group) pick() *Worker {
 // needs one worker. An isolated group needs one for each queued task that fits.
 func (s *Scheduler) startIfNeeded(c *Class, now int64) bool {
 	c.atLimit = s.atWorkerLimit()
-	return c.needsStart(s.cfg.MaxZeroResourceLanes) && s.start(c.group, now)
+	if !c.needsStart(s.cfg.MaxZeroResourceLanes) || !s.start(c.group, now) {
+		return false
+	}
+	if g := c.group; g.devices {
+		w := g.all[len(g.all)-1]
+		w.bound, _ = s.claims.next(c)
+		s.claims.starting = append(s.claims.starting, w)
+	}
+	return true
 }
 
 // needsStart reports whether a class that fits but has no worker needs more workers than are starting.
@@ -94,7 +103,12 @@ func (c *Class) needsStart(lanesMax int) bool {
 	if c.group.kind == Isolated {
 		n = c.countFitting(min(c.queue.n, max(1, lanesMax-c.running)))
 	}
-	return c.group.starting < n
+	if c.group.devices {
+		if _, unclaimed := c.claims.next(c); !unclaimed {
+			return false
+		}
+	}
+	return c.starting() < n
 }
 
 // countFitting returns how many lanes of a class fit at the same time, at most limit.
@@ -133,10 +147,11 @@ func (s *Scheduler) start(g *group, now int64) bool {
 }
 
 // evictable returns the longest-idle worker that may be stopped to make room for another group, or nil. A worker that was started for
-// queued tasks is not evicted before it has served one. Every start thus leads to progress, however the groups compete.
+// queued tasks is not evicted before it has served one. Every start thus leads to progress, however the groups compete. A worker with
+// devices has had its turn when it became ready, and its devices may never be free again.
 func (s *Scheduler) evictable() *Worker {
 	for w := s.idle.first; w != nil; w = w.idleLinks.next {
-		if w.served || !w.group.hasRunnable() {
+		if w.served || w.group.devices || !w.group.hasRunnable() {
 			return w
 		}
 	}
@@ -162,7 +177,7 @@ func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	if j.gone {
 		return
 	}
-	g := j.group(kind, env, false)
+	g := j.group(kind, env, false, false)
 	if kind == Shared {
 		n = 1
 		if g.shared != nil {
@@ -188,7 +203,7 @@ func (s *Scheduler) startFailed(w *Worker, now int64) {
 	}
 	g.retryAt = now + pause
 	g.failures++
-	if g.failures < s.cfg.StartAttempts || g.shared != nil || len(g.all) > g.starting {
+	if g.failures < s.cfg.StartAttempts || g.shared != nil || len(g.all) > g.starting && !g.devices {
 		g.failures = min(g.failures, s.cfg.StartAttempts)
 		return // a later attempt or a running worker will serve the tasks
 	}

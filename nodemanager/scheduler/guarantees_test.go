@@ -442,7 +442,7 @@ func TestFractionsOfGPUsArePackedAndReported(t *testing.T) {
 	}
 	w := m.submit(whole, time.Second)
 	m.run(500 * time.Millisecond)
-	if w.State() != Dispatched || w.Lane().Devices() != 2 {
+	if w.State() != Dispatched || w.Lane().Devices()[0].Index != 1 {
 		t.Errorf("the whole device: task is %v", w.State())
 	}
 	m.run(0)

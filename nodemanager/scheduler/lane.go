@@ -46,7 +46,7 @@ func (l *Lane) Class() *Class { return l.class }
 // Number returns the lane's number on its worker. Numbers start at 0 and are reused, so they stay small.
 func (l *Lane) Number() uint32 { return l.number }
 
-// Devices returns the GPUs that the lane holds.
+// Devices returns the devices that the lane holds.
 func (l *Lane) Devices() resource.Devices { return l.devices }
 
 // Shape returns the resources that the lane holds, including CPUs that it has released while blocked.
@@ -71,11 +71,12 @@ func (l *Lane) acceptsTasks() bool {
 }
 
 // openLane opens a lane for the first queued task of a class. The class must be runnable.
-func (s *Scheduler) openLane(c *Class, now int64) {
-	w := c.group.pick()
+func (s *Scheduler) openLane(c *Class, at slot, now int64) {
+	w := at.worker
 	l := w.lane()
-	l.class, l.shape, l.ledger, l.state = c, c.spec.Shape, c.fitting(), laneTasks
-	l.devices, _ = l.ledger.Acquire(l.shape)
+	l.class, l.shape, l.ledger, l.state = c, c.spec.Shape, at.ledger, laneTasks
+	l.devices = at.devices
+	l.ledger.AcquireOn(l.shape, l.devices)
 	s.account(c, l.shape, 1)
 	s.markBusy(w)
 	w.lanes.add(l)
@@ -221,7 +222,7 @@ func (s *Scheduler) closeLane(l *Lane, now int64) {
 	w.lanes.remove(l)
 	w.group.lanes--
 	hadActor := l.state == laneActor && w.group.kind == Isolated
-	l.class, l.shape, l.ledger, l.devices, l.Record = nil, nil, nil, 0, nil
+	l.class, l.shape, l.ledger, l.devices, l.Record = nil, nil, nil, nil, nil
 	if l.revoking {
 		l.state = laneAwaitingRevoke
 	} else {

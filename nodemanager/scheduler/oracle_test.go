@@ -96,7 +96,7 @@ func (o *oracle) deviceFree() []int64 {
 		free[i] = resource.Unit
 	}
 	for _, l := range o.lanes {
-		for _, d := range l.lane.Devices().Append(nil) {
+		for _, d := range l.lane.Devices().Indexes(resource.GPU) {
 			free[d] -= min(resource.Unit, l.shape.Need(resource.GPU))
 		}
 	}
@@ -131,8 +131,23 @@ func (o *oracle) fits(shape *resource.Shape) bool {
 func (o *oracle) hasWorkerFor(c *Class) bool {
 	return slices.ContainsFunc(o.workers, func(w *workerModel) bool {
 		return !w.starting && !w.stopping && !w.retiring && w.w.group == c.group &&
-			(w.w.Kind() == Shared || len(o.lanesOf(w.w)) == 0)
+			(w.w.Kind() == Shared || len(o.lanesOf(w.w)) == 0) && o.hasBestDevice(w.w, c)
 	})
+}
+
+// hasBestDevice says whether a worker's GPU is among the fullest that have room for a class, beside the claims of starting workers.
+func (o *oracle) hasBestDevice(w *Worker, c *Class) bool {
+	need, free := c.spec.Shape.Need(resource.GPU), o.deviceFree()
+	if need == 0 {
+		return true
+	}
+	for _, other := range o.workers {
+		if d := other.w.bound.devices; d != nil && other.starting && !other.stopping {
+			free[d[0].Index] -= d[0].Units
+		}
+	}
+	own := free[w.bound.devices[0].Index]
+	return own >= need && !slices.ContainsFunc(free, func(f int64) bool { return need <= f && f < own })
 }
 
 // openable says whether work conservation demands that a lane of the class be opened.
@@ -231,6 +246,9 @@ func (o *oracle) dispatched(e Effect) {
 	}
 	if e.Worker.Kind() == Shared && slices.ContainsFunc(o.lanesOf(e.Worker), func(l *laneModel) bool { return l.lane.Class().spec.Actor != c.spec.Actor }) {
 		o.t.Fatalf("a task and an actor share a process")
+	}
+	if own, _ := e.Worker.Devices(); !slices.Equal(own.Indexes(resource.GPU), e.Lane.Devices().Indexes(resource.GPU)) {
+		o.t.Fatalf("a lane with %v is on a worker with %v", e.Lane.Devices(), own)
 	}
 	l, open := o.lanes[e.Lane]
 	if !open {
@@ -331,7 +349,7 @@ func TestOracleCountsDevices(t *testing.T) {
 		if got, want := o.fits(shape), i < 2; got != want {
 			t.Fatalf("after %d halves: fits is %t", i, got)
 		}
-		l := &Lane{devices: 1}
+		l := &Lane{devices: resource.Devices{{Column: resource.GPU}}}
 		o.lanes[l] = &laneModel{lane: l, shape: shape}
 	}
 }

@@ -47,7 +47,7 @@ func competes(ledger *resource.Ledger, d, c *Class) bool {
 	shape := d.spec.Shape
 	for i := range shape.Len() {
 		column, amount := shape.At(i)
-		if c.spec.Shape.Need(column) > 0 && (ledger.Free(column) < amount || column == resource.GPU) {
+		if c.spec.Shape.Need(column) > 0 && (ledger.Free(column) < amount || ledger.FreeDevices(column) != nil) {
 			return true
 		}
 	}

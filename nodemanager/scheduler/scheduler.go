@@ -107,9 +107,9 @@ func (c *Config) validate() error {
 type EffectKind uint8
 
 const (
-	// Dispatch: send Task to Worker in Lane; Lane.Devices are its GPUs.
+	// Dispatch: send Task to Worker in Lane.
 	Dispatch EffectKind = iota + 1
-	// StartWorker: start a process for Worker (its Job, Kind and Env), then call WorkerStarted or WorkerStartFailed.
+	// StartWorker: start a process for Worker (its Job, Kind, Env and Devices), then call WorkerStarted or WorkerStartFailed.
 	StartWorker
 	// StopWorker: stop the process of Worker, which is idle or whose job is gone, then call WorkerGone.
 	StopWorker
@@ -200,6 +200,7 @@ type Scheduler struct {
 	idle       list[Worker, *Worker] // workers without lanes, longest idle first
 	newLanes   []*Lane               // lanes that the current event has opened
 	reserve    reservation
+	claims     claims
 	minUsed    float64 // a job that enters the ring is charged at least this usage
 
 	spillback bool     // tasks may be forwarded to other nodes

@@ -282,12 +282,12 @@ func (s *Scheduler) upcomingStarts(c *Class, now int64) int {
 // awaitingWorkers returns how many queued tasks of a class lack only workers that are being started.
 func (s *Scheduler) awaitingWorkers(c *Class) int {
 	g := c.group
-	if g.starting == 0 || !s.fits(c) || s.reserve.forbids(s.ledger, c) {
+	if c.starting() == 0 || !s.fits(c) || s.reserve.forbids(s.ledger, c) {
 		return 0
 	}
 	lanes := c.countFitting(c.queue.n)
 	if g.kind == Isolated {
-		lanes = min(lanes, g.starting)
+		lanes = min(lanes, c.starting())
 	}
 	return lanes * s.startsPerLane(c, 0)
 }

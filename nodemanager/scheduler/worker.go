@@ -37,6 +37,7 @@ type Worker struct {
 	Record any
 
 	group        *group
+	bound        binding // zero unless the group has devices
 	state        workerState
 	round        int  // group.round when it was started
 	served       bool // has received at least one task
@@ -126,12 +127,15 @@ func (s *Scheduler) WorkerStarted(w *Worker, now int64) {
 	g.starting--
 	s.starting--
 	s.startsFinished++
+	s.claims.remove(w)
 	g.failures, g.retryAt = 0, 0
 	if g.kind == Shared {
 		g.shared = w
 	}
+	s.serveClaim(w, now)
 	s.onIdle(w, false, now)
 	s.dispatch(now)
+	s.fillNewLanes(now) // dispatch does nothing if serveClaim has taken the last queued task
 }
 
 // WorkerStartFailed records that a worker's process could not be started, or exited before it was ready.
@@ -193,6 +197,7 @@ func (s *Scheduler) unlist(w *Worker) {
 		g.starting--
 		s.starting--
 		s.startsFinished++
+		s.claims.remove(w)
 		g.job.usable--
 	case workerReady:
 		g.job.usable--

@@ -45,6 +45,8 @@ type Config struct {
 	CPUs int
 	// Resources is what the node has.
 	Resources resource.Request
+	// GPUVariable is the variable that selects among the detected GPUs. It is empty if none were detected.
+	GPUVariable string
 	// GPUMonitor measures the load of the node's GPUs. If it is nil, that load is not measured.
 	GPUMonitor GPUMonitor
 	// Scheduler holds the scheduler's limits; zero fields have defaults.

@@ -73,7 +73,7 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 		}
 		t, w := taskOf(e.Task), workerOf(e.Lane.Worker())
 		if n.lifecycle.Dispatched(&t.Task, &w.Executor, e.Lane, n.loop.now()) {
-			n.dispatcher.execute(t, w, e.Lane.Number(), e.Lane.Devices().Append(nil))
+			n.dispatcher.execute(t, w, e.Lane.Number(), w.gpus)
 		}
 		n.loop.applyLifecycleEffects()
 	case scheduler.StartWorker:

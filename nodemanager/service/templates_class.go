@@ -40,7 +40,8 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 	}
 	variables := t.environment()
 	spec := scheduler.Spec{Function: uint64(t.number), Shape: shape, Kind: scheduler.Shared, Env: envKey(variables), Actor: actor}
-	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || o.GetNumGpus() > 0 || t.language != mobulav1.Language_LANGUAGE_GO {
+	ownDevices := shape.HasDevices() && o.GetIsolation() != mobulav1.Isolation_ISOLATION_SHARED
+	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || ownDevices || t.language != mobulav1.Language_LANGUAGE_GO {
 		spec.Kind = scheduler.Isolated
 		spec.NeedsPermits = t.retries == 0     // If the process dies, the node must know which tasks had started.
 		spec.NoPipeline = o.GetMaxCalls() == 1 // The worker exits before it reaches a second task.

@@ -24,6 +24,7 @@ type worker struct {
 	exit          *workerpool.ExitReason // set if the process has exited while its last frames are still being read
 	process       process                // nil until the process has started
 	urgent        urgentFrames
+	gpus          []uint32 // the value of Execute.gpus for its tasks and its constructor
 	isolated      bool
 	language      mobulav1.Language
 	revoking      map[uint32]*scheduler.Lane // the lanes for which a Revoke is unanswered

@@ -136,7 +136,9 @@ func (wt *workerTable) preload(j *job) {
 	}
 	j.workers.preloaded = true
 	if j.workers.env[envPreload] != "" && !j.Ended() {
-		wt.pool.Preload(wt.workerSpec(j, "", true))
+		spec := wt.workerSpec(j, "", true)
+		restrictDevices(spec.Env, wt.cfg.GPUVariable, nil)
+		wt.pool.Preload(spec)
 	}
 }
 

@@ -132,7 +132,7 @@ var withheldEnv = []string{
 	// Mobula sets these for one process or one job. A node has them if a task or a Ray program started it.
 	"MOBULA_CHURN", "MOBULA_DRIVER_PATH", "MOBULA_LOGGING", "MOBULA_OWN_THREADS", "MOBULA_PRELOAD", "MOBULA_RAY", "MOBULA_READY_FD",
 	"MOBULA_REMOTE_DRIVER", "MOBULA_RUNTIME_DIR", "MOBULA_RUNTIME_ENV", "MOBULA_RUNTIME_ENV_ONLY", "MOBULA_RUNTIME_PATH", "MOBULA_RUNTIME_USES",
-	"MOBULA_TRACING_HOOK", "MOBULA_WARM", "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE",
+	"MOBULA_TRACING_HOOK", "MOBULA_WARM", "MOBULA_WORKER_DEVICES", "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE",
 }
 
 // DefaultInheritEnv returns the pattern for the node's whole environment. Cloud SDKs, NCCL and batch systems are configured by the variables of
@@ -145,7 +145,7 @@ func MinimalInheritEnv() []string {
 	return []string{
 		"PATH", "HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "TZ", "LANG", "LANGUAGE", "LC_*", "LD_LIBRARY_PATH", "XDG_*",
 		"SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",
-		"GOGC", "GOMEMLIMIT", "GODEBUG", "GOTRACEBACK", "GOCOVERDIR", "OTEL_*", "CUDA_*", "NVIDIA_*", "OMP_*",
+		"GOGC", "GOMEMLIMIT", "GODEBUG", "GOTRACEBACK", "GOCOVERDIR", "OTEL_*", "CUDA_*", "NVIDIA_*", "HIP_*", "ROCR_*", "OMP_*",
 	}
 }
 

@@ -137,7 +137,7 @@ print(mobula.get(f.remote(), timeout=60))
 """
     if _gpus():
         pytest.skip("the GPUs of this machine are found, and have other names")
-    assert _in_new_process(binary, script, CUDA_VISIBLE_DEVICES="5,GPU-abc") == "('5,GPU-abc', [5, 'GPU-abc'])"
+    assert _in_new_process(binary, script, CUDA_VISIBLE_DEVICES="5,GPU-abc") == "('5,GPU-abc', ['5', 'GPU-abc'])"
 
 
 def _gpus() -> list[str]:

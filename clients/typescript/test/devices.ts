@@ -1,7 +1,10 @@
 // What the tests of a worker's GPUs and environment run.
 import * as mobula from "../src/index.js";
 
+const visibleAtLoad = process.env.CUDA_VISIBLE_DEVICES;
+
 function look() {
+  if (process.env.CUDA_VISIBLE_DEVICES !== visibleAtLoad) throw new Error("the GPUs have changed since this module was loaded");
   return { visible: process.env.CUDA_VISIBLE_DEVICES, ids: mobula.currentTask()?.gpuIds, pid: process.pid };
 }
 

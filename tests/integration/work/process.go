@@ -66,6 +66,9 @@ func Spawn(ctx context.Context, address string, session bool) error {
 	return err
 }
 
+// gpusAtInit is what CUDA would find if an init function started it.
+var gpusAtInit = os.Getenv("CUDA_VISIBLE_DEVICES")
+
 // Surroundings is what a worker finds around it.
 type Surroundings struct {
 	Args  []string
@@ -78,6 +81,9 @@ type Surroundings struct {
 //
 //mobula:remote
 func Look(names []string) (Surroundings, error) {
+	if now := os.Getenv("CUDA_VISIBLE_DEVICES"); now != gpusAtInit {
+		return Surroundings{}, fmt.Errorf("the GPUs have changed from %q to %q", gpusAtInit, now)
+	}
 	dir, err := os.Getwd()
 	if err != nil {
 		return Surroundings{}, err

@@ -1,9 +1,11 @@
 /**
- * Restricts this process to some of the node's GPUs, and returns CUDA's names for them. Call it at most once: CUDA reads CUDA_VISIBLE_DEVICES only once.
+ * Returns the names of the GPUs with which the node has started this process. Call it at most once.
  *
- * `indexes` are positions in the node's list, which is the value of the variable that the worker inherited.
+ * A node of an earlier version starts the process with all GPUs. It is then restricted here to `indexes`, which are positions in the inherited variable.
  */
 export function assignGpus(indexes: readonly number[]): readonly string[] {
+  const assigned: { GPU?: { ids: string[] } } = JSON.parse(process.env.MOBULA_WORKER_DEVICES ?? "{}");
+  if (assigned.GPU) return Object.freeze(assigned.GPU.ids);
   const visible = (process.env.CUDA_VISIBLE_DEVICES ?? "").split(/[, ]/).filter(Boolean);
   const ids = indexes.map((index) => visible[index] ?? String(index));
   const choosesItself = /^(1|true)$/i.test(process.env.RAY_EXPERIMENTAL_NOSET_CUDA_VISIBLE_DEVICES ?? "");

@@ -1,10 +1,13 @@
 package worker
 
 import (
+	"encoding/json"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/mobula-dev/mobula/internal/accelerator"
 )
 
 const (
@@ -21,12 +24,19 @@ type gpus struct {
 	ids     []string // CUDA's names for them; guarded by mu
 }
 
-// assign restricts the process to the GPUs of its first call that has some. It returns the GPUs of the process.
+// assign returns the GPUs with which the node has started the process. A node of an earlier version starts it with all GPUs, and assign
+// then restricts it to those of its first call that has some.
 func (g *gpus) assign(indexes []uint32) (assigned []uint32, ids []string, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(indexes) == 0 || g.indexes != nil {
 		return g.indexes, g.ids, nil
+	}
+	if text := os.Getenv(accelerator.AssignedVariable); text != "" {
+		var devices map[string]accelerator.Assigned
+		err = json.Unmarshal([]byte(text), &devices)
+		g.indexes, g.ids = devices[accelerator.GPU].Indexes, devices[accelerator.GPU].IDs
+		return g.indexes, g.ids, err
 	}
 	g.indexes = indexes
 	visible := strings.FieldsFunc(os.Getenv(visibleVariable), func(r rune) bool { return r == ',' || r == ' ' })

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Any
 
 from mobula._session.process import process, running, session, short_name
@@ -9,6 +10,9 @@ from mobula._session.process import process, running, session, short_name
 if TYPE_CHECKING:
     from mobula._gen import task_pb2
     from mobula._session.session import Session
+
+ACCELERATORS = ("GPU", "TPU", "neuron_cores", "NPU", "HPU", "RBLN", "FURIOSA", "TTNPU", "MBLT")
+"""The resources that consist of numbered devices."""
 
 
 class RuntimeContext:
@@ -177,9 +181,9 @@ class RuntimeContext:
         return process.worker.assigned_resources()
 
     def get_accelerator_ids(self) -> dict[str, list[str]]:
-        """Returns the ids of the accelerators of the current task or actor, by resource. Mobula detects only GPUs."""
-        others: dict[str, list[str]] = {name: [] for name in ("HPU", "NPU", "TPU", "neuron_cores")}
-        return {"GPU": [str(i) for i in assigned_gpus()], **others}
+        """Returns the ids of the accelerators of the current task or actor, by resource."""
+        none: dict[str, list[str]] = {name: [] for name in ACCELERATORS}
+        return none if process.worker is None else none | process.worker.accelerator_ids()
 
     def get_resource_ids(self) -> dict[str, list[str]]:
         """Returns the same as ``get_accelerator_ids``."""
@@ -211,7 +215,11 @@ class RuntimeContext:
 
     @property
     def gcs_address(self) -> str:
-        """The address of the cluster."""
+        """The address with which a program on any node of the cluster connects to it."""
+        if session().gateway and session().network_address:  # The gateway's address may be valid only on this driver's machine.
+            from mobula._program.cluster import head_address
+
+            return head_address()
         return str(process.info.get("address") or getattr(session(), "address", ""))
 
     def is_canceled(self) -> bool:
@@ -246,8 +254,14 @@ def _task_name(t: task_pb2.Template) -> str:
 
 
 def assigned_gpus() -> list[int | str]:
-    """Returns the GPUs of the running task or actor, by their number or, if CUDA_VISIBLE_DEVICES names them otherwise, by name."""
+    """Returns the GPUs of the running task or actor, as strings if the node's CUDA_VISIBLE_DEVICES lists them, and otherwise as numbers."""
     return process.worker.gpu_ids() if process.worker is not None else []
+
+
+def visible_gpus() -> list[str]:
+    """Returns the GPUs that the vendor's variable lists, in the order in which frameworks number them. The list is empty without that variable."""
+    variable = "CUDA_VISIBLE_DEVICES" if process.worker is None else process.worker.gpu_variable()
+    return os.environ.get(variable, "").replace(",", " ").split()
 
 
 def get_gpu_ids() -> list[int | str]:

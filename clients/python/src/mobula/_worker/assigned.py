@@ -1,10 +1,11 @@
-"""What a task or an actor was given: quantities of resources, and which GPUs."""
+"""What a task or an actor was given: quantities of resources, and which devices."""
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from mobula._calls.call import ACTOR, FUNCTION
 from mobula._calls.options import UNITS
@@ -33,33 +34,36 @@ def resources(task: Task) -> dict[str, float]:
     return out
 
 
-class Gpus:
-    """The GPUs of this process: those that it was started with, and those among them that are assigned now, by their numbers."""
+class Devices:
+    """The accelerators of this process. The node has set their variables before it started the process, and they never change."""
 
     def __init__(self) -> None:
+        self._given: dict[str, dict[str, Any]] = json.loads(os.environ.pop("MOBULA_WORKER_DEVICES", "{}"))
         self._visible = os.environ.get("CUDA_VISIBLE_DEVICES")
-        self.assigned: tuple[int, ...] = ()
+        self.gpu_variable: str = self._given.get("GPU", {}).get("variable", "CUDA_VISIBLE_DEVICES")
+        self.shown: tuple[int, ...] = ()  # the GPUs that `show` has selected
 
-    def ids(self) -> list[int | str]:
-        """Returns the assigned ones, by the names that CUDA_VISIBLE_DEVICES has for them."""
+    def ids(self) -> dict[str, list[str]]:
+        """Returns the vendor's names for the devices, by resource."""
+        return {"GPU": [str(i) for i in self.gpu_ids()]} | {resource: list(given["ids"]) for resource, given in self._given.items()}
+
+    def gpu_ids(self) -> list[int | str]:
+        """Returns the GPUs. As in Ray, they are strings if the node's own variable lists them, and otherwise numbers."""
+        if given := self._given.get("GPU"):
+            return list(given["ids" if given["listed"] else "indexes"])
         names = [n.strip() for n in (self._visible or "").split(",") if n.strip()]
-        return [_number(names[i]) if i < len(names) else i for i in self.assigned]
+        return [names[i] if i < len(names) else i for i in self.shown]
 
     def show(self, numbers: Sequence[int]) -> None:
-        """Shows the process the GPUs of the task that is about to run, or all that it was started with when the task has none.
-
-        Programs that choose among all GPUs themselves, by ``get_gpu_ids``, say so by Ray's variable.
-        """
-        self.assigned = tuple(numbers)
+        """Selects the GPUs of the next task, if a node of an earlier version has started this process with all GPUs."""
+        if self._given or not (numbers or self.shown):
+            return
+        self.shown = tuple(numbers)
         if os.environ.get("RAY_EXPERIMENTAL_NOSET_CUDA_VISIBLE_DEVICES", "").lower() in ("1", "true"):
             return
         if numbers:
-            os.environ["CUDA_VISIBLE_DEVICES"] = ",".join(str(i) for i in self.ids())
+            os.environ["CUDA_VISIBLE_DEVICES"] = ",".join(str(i) for i in self.gpu_ids())
         elif self._visible is None:
             os.environ.pop("CUDA_VISIBLE_DEVICES", None)
         else:
             os.environ["CUDA_VISIBLE_DEVICES"] = self._visible
-
-
-def _number(name: str) -> int | str:
-    return int(name) if name.isdigit() else name

@@ -64,7 +64,7 @@ class Worker:
         self.lanes: Lanes | None = None  # set if the actor's methods run concurrently
         self.actor_repr = ""  # the result of the class's own __repr__
         self._interruptible = 0  # the handle of the main thread's task while it may get KeyboardInterrupt, or 0
-        self.gpus = assigned.Gpus()
+        self.devices = assigned.Devices()
         self.threads = threads.Threads()
         self._ending = False
         self._spent = False  # the node was told that this process has reached max_calls
@@ -242,8 +242,8 @@ class Worker:
         if kind == METHOD:  # an actor keeps the GPUs and the thread limit that it was created with
             function = self.method(entry)
         else:
-            if entry.with_gpus or self.gpus.assigned:
-                self.gpus.show(execute.gpus)
+            if entry.with_gpus or self.devices.shown:
+                self.devices.show(execute.gpus)
             if entry.threads != self.threads.now:
                 self.threads.allow(entry.threads)
             process.capture = entry.capture
@@ -496,7 +496,15 @@ class Worker:
 
     def gpu_ids(self) -> list[int | str]:
         """Returns the GPUs of the running task or actor, as CUDA_VISIBLE_DEVICES names them."""
-        return self.gpus.ids()
+        return self.devices.gpu_ids()
+
+    def accelerator_ids(self) -> dict[str, list[str]]:
+        """Returns the devices of this process, by resource."""
+        return self.devices.ids()
+
+    def gpu_variable(self) -> str:
+        """Returns the name of the variable that lists the visible GPUs, which depends on their vendor."""
+        return self.devices.gpu_variable
 
 
 def _drop_frames(e: BaseException | None) -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 import mobula
 from mobula import ObjectRef
 from mobula._calls.strategies import PlacementGroupSchedulingStrategy
+from mobula._program.context import visible_gpus
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
 from mobula.exceptions import RayError
@@ -36,10 +37,23 @@ class _Place(NamedTuple):
 
     node: str
     gpus: list[str]
+    visible: list[str]
 
 
 def _place() -> _Place:
-    return _Place(mobula.get_runtime_context().get_node_id(), [str(gpu) for gpu in mobula.get_gpu_ids()])
+    return _Place(mobula.get_runtime_context().get_node_id(), [str(gpu) for gpu in mobula.get_gpu_ids()], visible_gpus())
+
+
+def _sharing_gpus(runtime_env: Any, group_id: str, first_bundle: int) -> dict[str, Any]:
+    """Returns a runtime environment with which each worker starts with the GPUs of all workers on its node."""
+    env = dict(runtime_env or {})
+    return {**env, "env_vars": {**(env.get("env_vars") or {}), "MOBULA_SHARED_GPUS": f"{group_id}:{first_bundle}"}}
+
+
+def _gpu_order(places: Sequence[_Place]) -> list[str]:
+    """Returns the GPUs of the workers of one node, in the order in which a worker that sees all of them numbers them."""
+    gpus = {gpu for place in places for gpu in place.gpus}
+    return places[0].visible if gpus == set(places[0].visible) else sorted(gpus, key=lambda gpu: (len(gpu), gpu))
 
 
 def _free_port(host: str) -> int:
@@ -108,8 +122,11 @@ class WorkerGroup:
     def start(cls, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object = None) -> Iterator[WorkerGroup]:
         """Returns a context manager that starts a group and sets up the backend, and kills the group on exit. Raises WorkerGroupError."""
         group, bundles = cls(config), reservation.group.bundle_specs
+        first = len(bundles) - reservation.size
+        if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
+            runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)
         try:
-            for index in range(len(bundles) - reservation.size, len(bundles)):
+            for index in range(first, len(bundles)):
                 others = dict(bundles[index])
                 options = {"num_cpus": others.pop("CPU", 0), "num_gpus": others.pop("GPU", None), "memory": others.pop("memory", None)}
                 strategy = PlacementGroupSchedulingStrategy(reservation.group, index, placement_group_capture_child_tasks=False)
@@ -126,16 +143,17 @@ class WorkerGroup:
         nodes: dict[str, list[tuple[Any, _Place]]] = {}
         for worker, place in zip(self.workers, self.execute(_place), strict=True):
             nodes.setdefault(place.node, []).append((worker, place))
+        gpus = {node: _gpu_order([place for _, place in local]) for node, local in nodes.items()}
         for local in nodes.values():
-            local.sort(key=lambda entry: [(len(gpu), gpu) for gpu in entry[1].gpus])  # frameworks take LOCAL_RANK for the device
+            local.sort(key=lambda entry: [gpus[entry[1].node].index(gpu) for gpu in entry[1].gpus])  # frameworks take LOCAL_RANK for the device
         self.workers = [worker for local in nodes.values() for worker, _ in local]
         self.node_ids = [node for node, local in nodes.items() for _ in local]
         addresses = _rendezvous(self, {node: self.workers.index(local[0][0]) for node, local in nodes.items()})
         joined: list[ObjectRef[None]] = []
         for node_rank, (node, local) in enumerate(nodes.items()):
             of_node = addresses[node]
-            if self._backend.share_cuda_visible_devices and local[0][1].gpus:
-                of_node["CUDA_VISIBLE_DEVICES"] = ",".join(dict.fromkeys(gpu for _, place in local for gpu in place.gpus))
+            if self._backend.share_cuda_visible_devices and gpus[node] and any(place.visible != gpus[node] for _, place in local):
+                of_node["CUDA_VISIBLE_DEVICES"] = ",".join(gpus[node])  # a node of an earlier version ignores MOBULA_SHARED_GPUS
             for local_rank, (worker, _) in enumerate(local):
                 ranks: dict[str, Any] = {"world_size": len(self), "local_world_size": len(local), "local_rank": local_rank, "node_rank": node_rank}
                 environment = {**of_node, "RANK": str(len(joined)), **{name.upper(): str(number) for name, number in ranks.items()}}

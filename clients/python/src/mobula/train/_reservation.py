@@ -11,6 +11,7 @@ from typing import NamedTuple
 import mobula
 from mobula._calls.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
 from mobula._program.cluster import available_resources_per_node, total_resources_per_node
+from mobula._program.context import ACCELERATORS
 from mobula.air import ScalingConfig
 from mobula.train import _deadline
 from mobula.train._errors import TrainingFailedError
@@ -50,7 +51,7 @@ class Demand:
         return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy)
 
     def _fit(self, nodes: Iterable[Mapping[str, float]]) -> int:
-        counts = [min(int(node.get(name, 0) / amount + 1e-9) for name, amount in self.each.items()) for node in nodes]
+        counts = [min(_times(name, node.get(name, 0), amount) for name, amount in self.each.items()) for node in nodes]
         if self.strategy == "STRICT_PACK":
             return max(counts, default=0)
         return sum(map(bool, counts)) if self.strategy == "STRICT_SPREAD" else sum(counts)
@@ -92,6 +93,13 @@ class Demand:
             finally:
                 if mobula.is_initialized():
                     remove_placement_group(group)
+
+
+def _times(resource: str, room: float, amount: float) -> int:
+    """Returns how many times an amount fits on a node. A fraction of an accelerator must be on one device."""
+    if resource in ACCELERATORS and amount < 1:
+        return int(room) * int(1 / amount + 1e-9) + int(room % 1 / amount + 1e-9)
+    return int(room / amount + 1e-9)
 
 
 def _is_placed(group: PlacementGroup) -> bool:

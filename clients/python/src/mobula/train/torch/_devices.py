@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import copy
-import os
 from collections.abc import MutableMapping
 from typing import TYPE_CHECKING, Any
 
 import mobula
+from mobula._program.context import visible_gpus
 
 if TYPE_CHECKING:
     import torch
@@ -18,7 +18,7 @@ def get_devices() -> list[torch.device]:
     import torch
 
     gpus = [str(gpu) for gpu in mobula.get_gpu_ids()] if mobula.is_initialized() else []
-    visible = os.environ.get("CUDA_VISIBLE_DEVICES", "").split(",")
+    visible = visible_gpus()
     return [torch.device("cuda", visible.index(gpu) if gpu in visible else int(gpu)) for gpu in gpus] or [torch.device("cpu")]
 
 

@@ -1,0 +1,62 @@
+"""A process has its devices from its start, and keeps them."""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+import mobula
+from mobula.util.placement_group import placement_group, remove_placement_group
+from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+
+
+@pytest.fixture(scope="module", autouse=True)
+def node(binary: str) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+        patch.setenv("NEURON_RT_VISIBLE_CORES", "4-5")
+        mobula.init(num_cpus=2, num_gpus=2, resources={"neuron_cores": 2})
+        yield
+        mobula.shutdown()
+
+
+@mobula.remote(max_calls=0)
+def look(resource: str = "GPU", variable: str = "CUDA_VISIBLE_DEVICES") -> tuple[str | None, list[str], int]:
+    """Returns the variable as the kernel gave it to the interpreter, before a zygote's imports or any other code."""
+    with open("/proc/self/environ", errors="replace") as f:
+        first = dict(entry.partition("=")[::2] for entry in f.read().split("\0")).get(variable)
+    assert os.environ.get(variable) == first
+    return first, mobula.get_runtime_context().get_accelerator_ids()[resource], os.getpid()
+
+
+def test_every_task_of_a_random_mix_runs_in_a_process_that_started_with_its_gpus() -> None:
+    amounts = random.Random(1).choices([0, 0.25, 0.5, 1, 2], k=80)
+    seen = mobula.get([look.options(num_gpus=amount).remote() for amount in amounts], timeout=100)
+    for amount, (first, ids, _) in zip(amounts, seen, strict=True):
+        assert len(ids) == -(-amount // 1)
+        assert first == (",".join(ids) or None)
+    assert len({pid for _, _, pid in seen}) < 20  # with max_calls=0, a process serves later tasks on the same GPUs
+
+
+@pytest.mark.parametrize(
+    ("resource", "variable", "options", "want"),
+    [
+        ("GPU", "CUDA_VISIBLE_DEVICES", {"num_gpus": 0.5}, "0011"),
+        ("neuron_cores", "NEURON_RT_VISIBLE_CORES", {"resources": {"neuron_cores": 0.5}}, "4455"),
+    ],
+)
+def test_bundles_share_devices(resource: str, variable: str, options: dict[str, Any], want: str) -> None:
+    group = placement_group([{resource: 0.5}] * 4)
+    for index, device in enumerate(want):
+        task = look.options(num_cpus=0, scheduling_strategy=PlacementGroupSchedulingStrategy(group, index), **options)
+        assert mobula.get(task.remote(resource, variable), timeout=60)[:2] == (device, [device])
+    remove_placement_group(group)
+
+
+def test_rays_variable_hides_the_gpus_from_work_without_any() -> None:
+    hidden = look.options(runtime_env={"env_vars": {"RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO": "1"}})
+    assert mobula.get(hidden.remote(), timeout=60)[:2] == ("", [])

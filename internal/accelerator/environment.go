@@ -1,0 +1,139 @@
+package accelerator
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// AssignedVariable tells a worker its devices. Its value is a JSON object with an Assigned for each resource.
+	AssignedVariable = "MOBULA_WORKER_DEVICES"
+	// hideVariable asks that a process sees no devices of the resources that it has not requested.
+	hideVariable = "RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO"
+)
+
+// Assigned describes the devices of one resource to a worker.
+type Assigned struct {
+	// Indexes are positions in the node's list of devices.
+	Indexes []uint32 `json:"indexes"`
+	// IDs are the vendor's names for those devices, such as numbers or UUIDs.
+	IDs []string `json:"ids"`
+	// Variable is the vendor's variable.
+	Variable string `json:"variable"`
+	// Listed says that the IDs come from an inherited value of that variable.
+	Listed bool `json:"listed"`
+}
+
+// Grant is the devices of one resource that a process gets, by their positions in the node's list.
+type Grant struct {
+	// Own are the devices that the process holds.
+	Own []uint32
+	// Shared, unless it is empty, are the devices that the process sees, whatever Kind.NoSet says. They include Own.
+	Shared []uint32
+	// OnNode is how many devices the node has.
+	OnNode int
+}
+
+// Environment is the environment that a process would inherit.
+type Environment struct {
+	// Get returns the value of a variable, or "".
+	Get func(name string) string
+	// GPUVariable is the variable of the GPUs that the node has detected, or "".
+	GPUVariable string
+}
+
+// Restrict returns the variables that restrict a process to its devices, and the description of those devices. The keys of grants and
+// assigned are resources.
+func (e Environment) Restrict(grants map[string]Grant) (variables map[string]string, assigned map[string]Assigned) {
+	variables, assigned = make(map[string]string), make(map[string]Assigned)
+	for _, k := range kinds {
+		if k.Resource == GPU && k.Variable != e.gpuVariable() {
+			continue
+		}
+		g, inherited, keep := grants[k.Resource], e.Get(k.Variable), e.enabled(k.NoSet)
+		alias := k.Variable == AMD && e.Get(NVIDIA) != "" // HIP reads CUDA's variable too, and frameworks require that the two agree.
+		if alias {
+			inherited, keep = cmp.Or(inherited, e.Get(NVIDIA)), keep || e.enabled(noSet+NVIDIA)
+		}
+		list, visible := k.parse(inherited), g.Own
+		if len(g.Own) > 0 {
+			assigned[k.Resource] = Assigned{Indexes: g.Own, IDs: names(list, g.Own, ""), Variable: k.Variable, Listed: len(list) > 0}
+		}
+		switch {
+		case len(g.Shared) > 0:
+			visible = g.Shared
+		case keep, len(g.Own) == 0 && !e.enabled(hideVariable):
+			continue
+		case k.Variable == tpuChips && len(g.Own) > 0:
+			e.restrictTPUs(variables, list, g)
+			continue
+		}
+		variables[k.Variable] = strings.Join(names(list, visible, k.Prefix), ",")
+		if alias {
+			variables[NVIDIA] = variables[AMD]
+		}
+	}
+	return variables, assigned
+}
+
+// gpuVariable returns the variable of the node's GPUs. For declared GPUs, it is the first vendor's variable that has a value.
+func (e Environment) gpuVariable() string {
+	for _, k := range kinds {
+		if e.GPUVariable == "" && k.Resource == GPU && e.Get(k.Variable) != "" {
+			return k.Variable
+		}
+	}
+	return cmp.Or(e.GPUVariable, NVIDIA)
+}
+
+func (e Environment) enabled(name string) bool {
+	return e.Get(name) == "1" || strings.EqualFold(e.Get(name), "true")
+}
+
+// restrictTPUs sets the chips of a process, and their layout. A process with all chips keeps the host's settings, which may join several hosts.
+func (e Environment) restrictTPUs(variables map[string]string, list []string, g Grant) {
+	if len(g.Own) == g.OnNode {
+		return
+	}
+	perChip, _ := strconv.ParseUint(e.Get("RAY_TPU_RESOURCE_PER_CHIP"), 10, 16) // Without a number, a chip is one device.
+	var chips []uint32
+	for _, i := range g.Own {
+		if chip := i / uint32(max(1, perChip)); !slices.Contains(chips, chip) {
+			chips = append(chips, chip)
+		}
+	}
+	variables[tpuChips] = strings.Join(names(list, chips, ""), ",")
+	if len(chips) <= 2 {
+		variables["TPU_CHIPS_PER_HOST_BOUNDS"], variables["TPU_HOST_BOUNDS"] = "1,"+strconv.Itoa(len(chips))+",1", "1,1,1"
+	}
+}
+
+// parse returns the devices in a value of the kind's variable. Neuron's variable may have ranges, such as 4-7.
+func (k Kind) parse(value string) (list []string) {
+	for _, word := range strings.Fields(strings.ReplaceAll(value, ",", " ")) {
+		from, to, _ := strings.Cut(word, "-")
+		first, errFirst := strconv.Atoi(from)
+		last, errLast := strconv.Atoi(to)
+		if k.Variable != neuronCores || errFirst != nil || errLast != nil {
+			list = append(list, strings.TrimPrefix(word, k.Prefix))
+			continue
+		}
+		for i := first; i <= last && len(list) < MaxDevices; i++ {
+			list = append(list, strconv.Itoa(i))
+		}
+	}
+	return list
+}
+
+// names returns the entries of the list at the indexes. A device beyond the list is named by its index.
+func names(list []string, indexes []uint32, prefix string) []string {
+	out := make([]string, len(indexes))
+	for n, i := range indexes {
+		if out[n] = prefix + strconv.Itoa(int(i)); int(i) < len(list) {
+			out[n] = prefix + list[i]
+		}
+	}
+	return out
+}
