@@ -116,7 +116,7 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,ray_clients test_gvisor.py test_node_limits.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,llm_frameworks ray_clients test_gvisor.py test_node_limits.py test_random_programs.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
@@ -141,6 +141,9 @@ third-party-test: python ## Run packages from PyPI that are written for Ray.
 third-party-torch-test: python ## Run those of them that need torch.
 	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=all) tests/test_third_party.py \
 	  -k "$$(grep -lx '# big' tests/third_party/*.py | xargs basename -s .py | xargs | sed 's/ / or /g')"
+
+llm-test-%: python ## Start a framework for language models on two nodes with declared GPUs. % is vllm, verl, openrlhf, xenna or ray.
+	@$(call pytest-in,.venv) -m slow tests/llm_frameworks -k test_$*_
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
