@@ -18,12 +18,14 @@ RUN --mount=source=deploy/image,target=/lists \
     && useradd --uid 1000 --gid 0 --create-home --shell /bin/bash mobula \
     && chmod 770 /home/mobula \
     && install --directory --owner 1000 /opt/mobula \
-    && echo 'PATH=/opt/mobula/bin:$PATH' > /etc/profile.d/mobula.sh
+    && echo 'PATH=/opt/mobula/bin:$PATH:/usr/local/nvidia/bin' > /etc/profile.d/mobula.sh
 
 # `make image` reads USER, WORKDIR, ENV and CMD from here. The user is a number, so that Kubernetes can verify runAsNonRoot.
 USER 1000:0
 WORKDIR /home/mobula
-ENV HOME=/home/mobula LANG=C.UTF-8 PATH=/opt/mobula/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin
+ENV HOME=/home/mobula LANG=C.UTF-8 PATH=/opt/mobula/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin:/usr/local/nvidia/bin
+# GKE mounts the GPU driver at /usr/local/nvidia. NVIDIA_VISIBLE_DEVICES is not set, because "all" would give every GPU to a pod that asks for none.
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib:/usr/local/nvidia/lib64 NVIDIA_DRIVER_CAPABILITIES=compute,utility
 RUN --mount=source=deploy/image,target=/lists \
     --mount=from=wheels,source=/builder,target=/builder \
     --mount=from=wheels,source=/wheels,target=/wheels \

@@ -163,7 +163,7 @@ def dockerfile_settings() -> dict[str, object]:
     return {
         "User": instructions["USER"],
         "WorkingDir": instructions["WORKDIR"],
-        "Env": shlex.split(instructions["ENV"]),
+        "Env": [variable for line in lines if line.startswith("ENV ") for variable in shlex.split(line)[1:]],
         "Cmd": json.loads(instructions["CMD"]),
     }
 

@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import runpy
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -132,6 +133,33 @@ def test_one_server_with_an_existing_secret_and_other_groups() -> None:
     assert spec["volumes"][0]["secret"]["secretName"] == "ours" and spec["tolerations"] == extras["tolerations"]
     assert container["env"][-1] == {"name": "A", "value": "b: c"} and container["resources"] == GPU_GROUP["resources"]
     assert flags_of(objects["Deployment/demo-gpu"]).items() >= {"--cpus": "7.5", "--resource": "disk=2"}.items()
+
+
+def shared_memory_of(workload: Object) -> Object:
+    spec, container = pod_of(workload)
+    [name] = [mount["name"] for mount in container["volumeMounts"] if mount["mountPath"].startswith("/dev/shm")]
+    return dict(next(volume for volume in spec["volumes"] if volume["name"] == name))
+
+
+@pytest.mark.parametrize(("name", "size"), [("StatefulSet/demo-server", "2Gi"), ("Deployment/demo-workers", "4Gi")])
+def test_pods_have_shared_memory_for_nccl(default: dict[str, Object], name: str, size: str) -> None:
+    assert shared_memory_of(default[name])["emptyDir"] == {"medium": "Memory", "sizeLimit": size}
+
+
+@pytest.mark.parametrize("path", ["/dev/shm", "/dev/shm/"])
+def test_a_groups_own_shared_memory_replaces_that_of_the_chart(path: str) -> None:
+    volume = {"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": "1Gi"}}
+    objects = render({"groups": {"gpu": GPU_GROUP | {"volumes": [volume], "volumeMounts": [{"name": "shm", "mountPath": path}]}}})
+    assert shared_memory_of(objects["Deployment/demo-gpu"]) == volume
+    assert shared_memory_of(objects["Deployment/demo-workers"])["name"] == "mobula-shm"
+
+
+def test_the_image_finds_a_mounted_gpu_driver_and_claims_no_gpu() -> None:
+    settings = runpy.run_path(str(CHECKOUT / "deploy/image/build.py"))["dockerfile_settings"]()
+    variables = dict(variable.split("=", 1) for variable in settings["Env"])
+    assert "/usr/local/nvidia/lib64" in variables["LD_LIBRARY_PATH"].split(":")
+    assert variables["PATH"].startswith("/opt/mobula/bin:") and "/usr/local/nvidia/bin" in variables["PATH"].split(":")
+    assert variables["NVIDIA_DRIVER_CAPABILITIES"] == "compute,utility" and "NVIDIA_VISIBLE_DEVICES" not in variables
 
 
 def test_the_values_in_the_manual_are_valid() -> None:

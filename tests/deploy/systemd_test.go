@@ -135,6 +135,15 @@ func TestUnitsLetADrainFinish(t *testing.T) {
 	}
 }
 
+func TestUnitsLetNCCLLockMemory(t *testing.T) {
+	t.Parallel()
+	for _, name := range units {
+		if limit := assignments(readFile(t, systemdDir, name))["LimitMEMLOCK"]; limit != "infinity" {
+			t.Errorf("%s has LimitMEMLOCK=%s", name, limit)
+		}
+	}
+}
+
 func TestSystemdAcceptsTheUnitsAndTheUser(t *testing.T) {
 	t.Parallel()
 	analyze, root := tool(t, "systemd-analyze"), t.TempDir()

@@ -41,6 +41,10 @@ The spec of a pod that runs a node. The argument is a dictionary:
 */}}
 {{- define "mobula.podSpec" -}}
 {{- $values := .root.Values -}}
+{{- $addShm := true -}}
+{{- range .node.volumeMounts -}}
+{{- if eq (clean (toString .mountPath)) "/dev/shm" }}{{ $addShm = false }}{{ end -}}
+{{- end -}}
 # A Service named "mobula" would otherwise add variables whose names begin with MOBULA_.
 enableServiceLinks: false
 {{- with $values.serviceAccountName }}
@@ -131,6 +135,9 @@ containers:
     volumeMounts:
       - {name: data, mountPath: /var/lib/mobula}
       - {name: secrets, mountPath: /etc/mobula, readOnly: true}
+      {{- if $addShm }}
+      - {name: mobula-shm, mountPath: /dev/shm}
+      {{- end }}
       {{- range .node.volumeMounts }}
       - {{ toJson . }}
       {{- end }}
@@ -147,6 +154,11 @@ volumes:
   {{- if not .server }}
   - name: data
     emptyDir: {}
+  {{- end }}
+  {{- if $addShm }}
+  # NCCL and torch's data loaders need more than the default 64 MB. Only the bytes in use count towards the memory limit.
+  - name: mobula-shm
+    emptyDir: {medium: Memory, sizeLimit: {{ quote .node.resources.limits.memory }}}
   {{- end }}
   {{- range .node.volumes }}
   - {{ toJson . }}
