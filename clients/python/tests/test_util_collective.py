@@ -238,3 +238,12 @@ def test_ranks_that_make_different_calls_are_told() -> None:
     for ref in [first.call.remote("allreduce", np.zeros(2), "different"), second.call.remote("broadcast", np.zeros(2), 0, "different")]:
         with pytest.raises(ValueError, match="must make the same calls"):
             mobula.get(ref, timeout=60)
+
+
+def test_the_address_and_port_of_this_node_can_be_bound() -> None:
+    import socket
+
+    host, port = collective.get_address_and_port()
+    assert host == mobula.util.get_node_ip_address() and port
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+        probe.bind((host, port))

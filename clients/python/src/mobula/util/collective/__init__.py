@@ -3,6 +3,8 @@
 The arrays are NumPy arrays or torch tensors on the CPU, with the same shape and type on all ranks. Results are written into the arrays that you pass,
 and a call returns when this rank has its result. All ranks of a group must make the same calls in the same order. If a rank does not make its call in
 time, the other ranks raise a ``TimeoutError`` that names it.
+
+Tensors on GPUs go through the NCCL backend of torch.distributed. Such a call returns when it is queued on the current CUDA stream.
 """
 
 from mobula.util.collective.collective import (
@@ -12,6 +14,7 @@ from mobula.util.collective.collective import (
     broadcast,
     create_collective_group,
     destroy_collective_group,
+    get_address_and_port,
     get_collective_group_size,
     get_rank,
     gloo_available,
@@ -23,6 +26,7 @@ from mobula.util.collective.collective import (
     reduce,
     reducescatter,
     send,
+    synchronize,
 )
 from mobula.util.collective.types import Backend, ReduceOp
 
@@ -35,6 +39,7 @@ __all__ = [
     "broadcast",
     "create_collective_group",
     "destroy_collective_group",
+    "get_address_and_port",
     "get_collective_group_size",
     "get_rank",
     "gloo_available",
@@ -46,4 +51,5 @@ __all__ = [
     "reduce",
     "reducescatter",
     "send",
+    "synchronize",
 ]

@@ -24,8 +24,9 @@ def form(array: Any) -> str:
 class Hub:
     """The actor where the ranks of a group meet."""
 
-    def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float, encrypt: bool) -> None:
+    def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float, encrypt: bool, nccl: bool = False) -> None:
         self._world_size = world_size
+        self._nccl = nccl
         self._encrypt = encrypt
         self._timeout = timeout
         self._rank_of = rank_of  # actor id to rank, of a group that was declared from outside
@@ -36,6 +37,10 @@ class Hub:
     async def join(self, actor_id: str | None) -> tuple[int, float, bool, int | None]:
         """Returns the number of ranks, the timeout in seconds, whether the group encrypts, and the rank of an actor that was declared."""
         return self._world_size, self._timeout, self._encrypt, None if actor_id is None else self._rank_of.get(actor_id)
+
+    async def allows_nccl(self) -> bool:
+        """Reports whether the options of the group allow NCCL."""
+        return self._nccl
 
     async def exchange(self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]) -> list[Any]:
         """Waits for all ranks in the round of that number, and gives the offers of some. call has the operation and the form of its array."""
@@ -71,7 +76,10 @@ class Hub:
 
     async def send(self, source: int, target: int, number: int, item: Any) -> None:
         """Leaves an item for another rank."""
-        self._slot((source, target, number)).set_result(item)
+        key = (source, target, number)
+        if number == 0 and self._slot(key).done():  # A greeting is repeated after a timeout.
+            del self._mail[key]
+        self._slot(key).set_result(item)
 
     async def receive(self, source: int, target: int, number: int, timeout: float) -> Any:
         """Takes the item that another rank left, or will leave."""
@@ -87,8 +95,9 @@ class Hub:
 class Group:
     """A rank's side of a group."""
 
-    def __init__(self, name: str, hub: Any, world_size: int, rank: int, timeout: float, encrypt: bool) -> None:
+    def __init__(self, name: str, hub: Any, world_size: int, rank: int, timeout: float, encrypt: bool, nccl: bool | None = None) -> None:
         self.name = name
+        self._nccl = nccl  # None in a declared group, whose hub has the options
         self.timeout = timeout  # seconds
         self.encrypt = encrypt
         self.world_size = world_size
@@ -126,6 +135,15 @@ class Group:
         number = self._received[source] = self._received.get(source, 0) + 1
         (ref,) = mobula.get(self._hub.receive.remote(source, self.rank, number, self.timeout))
         return mobula.get(ref)
+
+    def greet(self, peer: int, value: Any) -> Any:
+        """Exchanges a small value with one rank, once for each pair. It uses the number 0, which `send` does not use."""
+        mobula.get(self._hub.send.remote(self.rank, peer, 0, value))
+        return mobula.get(self._hub.receive.remote(peer, self.rank, 0, self.timeout))
+
+    def allows_nccl(self) -> bool:
+        """Reports whether the options of the group allow NCCL."""
+        return bool(mobula.get(self._hub.allows_nccl.remote())) if self._nccl is None else self._nccl
 
     def check_peer(self, rank: int, what: str) -> None:
         if not 0 <= rank < self.world_size:

@@ -1,27 +1,32 @@
-"""The collective operations, and the functions that create and destroy groups. ``_group``, ``_ring`` and ``_tcp`` move the arrays."""
+"""The collective operations, and the functions that create and destroy groups. ``_group``, ``_ring``, ``_tcp`` and ``_nccl`` move the arrays."""
 
 from __future__ import annotations
 
-from typing import Any
+import socket
+from typing import Any, NamedTuple
 
 import mobula
-from mobula.util.collective import _ring
+from mobula._session.address import get_node_ip_address
+from mobula.util.collective import _nccl, _ring
 from mobula.util.collective._group import Group, Hub, form
+from mobula.util.collective._nccl import Communicators, as_tensor, is_on_gpu
 from mobula.util.collective._tcp import Connector
 from mobula.util.collective.types import Backend, ReduceOp
 
 __all__ = [
-    "allgather", "allreduce", "barrier", "broadcast", "create_collective_group", "destroy_collective_group", "get_collective_group_size",
-    "get_rank", "gloo_available", "init_collective_group", "is_backend_available", "is_group_initialized", "nccl_available", "recv",
-    "reduce", "reducescatter", "send",
+    "allgather", "allreduce", "barrier", "broadcast", "create_collective_group", "destroy_collective_group", "get_address_and_port",
+    "get_collective_group_size", "get_rank", "gloo_available", "init_collective_group", "is_backend_available", "is_group_initialized",
+    "nccl_available", "recv", "reduce", "reducescatter", "send", "synchronize",
 ]  # fmt: skip
 
 _NAMESPACE = "mobula-collective"
 _TIMEOUT_MS = 120_000
+_NCCL_TIMEOUT_MS = 1_800_000  # Torch stops the process after this time, and a rank may wait while another rank loads a model.
 
 
 _groups: dict[str, Group] = {}  # the groups that this process is in
 _connectors: dict[str, Connector] = {}  # their TCP connections
+_communicators: dict[str, Communicators] = {}  # of the groups that have been given a tensor on a GPU
 
 
 def gloo_available() -> bool:
@@ -30,22 +35,48 @@ def gloo_available() -> bool:
 
 
 def nccl_available() -> bool:
-    """Returns False, because Mobula has no collectives on GPUs."""
-    return False
+    """Reports whether torch is installed and was built with NCCL. It does not look for a GPU."""
+    return is_backend_available(Backend.NCCL)
 
 
 def is_backend_available(backend: str) -> bool:
     """Reports whether a backend of that name can be used."""
     try:
-        Backend(backend)
+        if str(Backend(backend)) == Backend.NCCL:
+            _nccl.distributed()
     except (RuntimeError, ValueError):
         return False
     return True
 
 
-def _hub(group_name: str, world_size: int, rank_of: dict[str, int], timeout_ms: int, encrypt: bool) -> Any:
+def get_address_and_port() -> tuple[str, int]:
+    """Returns the address of this node, and a port that is free at the moment."""
+    host = get_node_ip_address()
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+        probe.bind(("", 0))  # The caller may listen on all addresses.
+        return host, probe.getsockname()[1]
+
+
+class _Settings(NamedTuple):
+    timeout: float  # seconds
+    encrypt: bool
+    allows_nccl: bool
+    needs_nccl: bool
+
+
+def _settings(backend: str | None, timeout_ms: int | None, encrypt: bool | None) -> _Settings:
+    """Checks the options of a group, and fills in their defaults."""
+    nccl = backend is not None and str(Backend(backend)) == Backend.NCCL
+    if nccl and encrypt:
+        raise ValueError("NCCL's connections are not encrypted: leave out encrypt=True, or use the backend 'gloo'")
+    if timeout_ms is None:
+        timeout_ms = _NCCL_TIMEOUT_MS if nccl else _TIMEOUT_MS
     if timeout_ms <= 0:
         raise ValueError(f"the timeout must be above 0 milliseconds, not {timeout_ms}")
+    return _Settings(timeout_ms / 1000, encrypt is None or encrypt, nccl or (backend is None and not encrypt), nccl)
+
+
+def _hub(group_name: str, world_size: int, rank_of: dict[str, int], settings: _Settings) -> Any:
     options: dict[str, Any] = {
         "name": group_name,
         "namespace": _NAMESPACE,
@@ -53,7 +84,7 @@ def _hub(group_name: str, world_size: int, rank_of: dict[str, int], timeout_ms: 
         "num_cpus": 0,
         "max_concurrency": 4 * world_size + 16,
     }
-    return mobula.remote(Hub).options(**options).remote(world_size, rank_of, timeout_ms / 1000, encrypt)
+    return mobula.remote(Hub).options(**options).remote(world_size, rank_of, settings.timeout, settings.encrypt, settings.allows_nccl)
 
 
 def _enter(group: Group) -> Group:
@@ -67,16 +98,20 @@ def _check_size(world_size: int) -> None:
 
 
 def init_collective_group(
-    world_size: int, rank: int, backend: str = Backend.GLOO, group_name: str = "default", gloo_timeout: int = _TIMEOUT_MS, *, encrypt: bool = True
+    world_size: int, rank: int, backend: str | None = None, group_name: str = "default", gloo_timeout: int | None = None, *, encrypt: bool | None = None
 ) -> None:
     """Joins a group as one of its ranks. Every rank must call this function.
 
     ``gloo_timeout`` is how long a rank waits for the other ranks in an operation, in milliseconds. The value of the first rank to join applies. If
     all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP between machines, as gloo does, which is faster.
 
-    Raises ``ValueError`` if the rank is out of range, and ``RuntimeError`` if this process is already in a group with that name.
+    With the backend "nccl", or with neither a backend nor ``encrypt=True``, the group also takes tensors on GPUs. They travel unencrypted.
+    The default timeout is 30 minutes with "nccl", and otherwise two minutes.
+
+    Raises ``ValueError`` if the rank is out of range, and ``RuntimeError`` if this process is already in a group with that name, or if
+    the backend is "nccl" and there is no torch with NCCL.
     """
-    Backend(backend)
+    settings = _settings(backend, gloo_timeout, encrypt)
     if not group_name:
         raise ValueError("the group needs a name")
     _check_size(world_size)
@@ -84,11 +119,13 @@ def init_collective_group(
         raise ValueError(f"rank {rank} is not between 0 and {world_size - 1}")
     if group_name in _groups:
         raise RuntimeError(f"this process is already in the group {group_name!r}")
-    hub = _hub(group_name, world_size, {}, gloo_timeout, encrypt)
+    if settings.needs_nccl:
+        _nccl.distributed()
+    hub = _hub(group_name, world_size, {}, settings)
     size, timeout, _, _ = mobula.get(hub.join.remote(None))
     if size != world_size:
         raise ValueError(f"group {group_name!r} has {size} ranks, not {world_size}")
-    _enter(Group(group_name, hub, world_size, rank, timeout, encrypt))
+    _enter(Group(group_name, hub, world_size, rank, timeout, settings.encrypt, settings.allows_nccl))
 
 
 _declared: dict[str, Any] = {}  # hubs of groups that this process declared: the handle keeps the hub alive
@@ -98,17 +135,17 @@ def create_collective_group(
     actors: list[Any],
     world_size: int,
     ranks: list[int],
-    backend: str = Backend.GLOO,
+    backend: str | None = None,
     group_name: str = "default",
-    gloo_timeout: int = _TIMEOUT_MS,
+    gloo_timeout: int | None = None,
     *,
-    encrypt: bool = True,
+    encrypt: bool | None = None,
 ) -> None:
     """Declares a group of actors, for example in the driver.
 
     Each actor joins with its first operation. See ``init_collective_group`` for the options.
     """
-    Backend(backend)
+    settings = _settings(backend, gloo_timeout, encrypt)
     _check_size(world_size)
     if len(actors) != len(ranks) or len(actors) != world_size:
         raise ValueError(f"{len(actors)} actors, {len(ranks)} ranks and a group of {world_size} do not fit together")
@@ -117,7 +154,7 @@ def create_collective_group(
     if group_name in _declared:
         raise RuntimeError(f"group {group_name!r} is already declared")
     rank_of = {actor._actor_id.hex(): rank for actor, rank in zip(actors, ranks, strict=True)}
-    hub = _hub(group_name, world_size, rank_of, gloo_timeout, encrypt)
+    hub = _hub(group_name, world_size, rank_of, settings)
     mobula.get(hub.join.remote(None))
     _declared[group_name] = hub
 
@@ -150,6 +187,8 @@ def destroy_collective_group(group_name: str = "default") -> None:
     if _groups.pop(group_name, None) is not None:
         _connectors.pop(group_name).close()
     _declared.pop(group_name, None)
+    if group_name in _communicators:
+        _communicators.pop(group_name).close()
 
 
 def get_rank(group_name: str = "default") -> int:
@@ -168,6 +207,15 @@ def get_collective_group_size(group_name: str = "default") -> int:
         return -1
 
 
+def _gpus(group: Group) -> Communicators:
+    """Returns the communicators for a group's tensors on GPUs."""
+    if group.name not in _communicators:
+        if not group.allows_nccl():
+            raise ValueError(f"group {group.name!r} works on the CPU only: create it with the backend 'nccl', or move the tensor with .cpu()")
+        _communicators[group.name] = Communicators(group)
+    return _communicators[group.name]
+
+
 def _array(tensor: Any) -> Any:
     """Returns the numpy array that shares a tensor's memory."""
     import numpy as np
@@ -176,7 +224,7 @@ def _array(tensor: Any) -> Any:
         return tensor
     if type(tensor).__module__.split(".")[0] == "torch":
         if tensor.device.type != "cpu":
-            raise ValueError("this version of Mobula has collectives on the CPU only: move the tensor with .cpu()")
+            raise ValueError(f"the tensors of one call must all be on a GPU, or all on the CPU, but one is on {tensor.device}")
         return tensor.detach().numpy()
     raise ValueError(f"a tensor must be a numpy array or a torch tensor, not a {type(tensor).__name__}")
 
@@ -200,7 +248,11 @@ def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
 
 def allreduce(tensor: Any, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
     """Reduces the tensors of all ranks with ``op``, in place. Every rank gets a bitwise identical result."""
-    group, array = _group(group_name), _target(tensor)
+    group = _group(group_name)
+    if is_on_gpu(tensor):
+        _gpus(group).allreduce(as_tensor(tensor), op)
+        return
+    array = _target(tensor)
     group.begin(f"allreduce with {op.name}", array)
     _ring.allreduce(group, _connectors[group_name], array, op)
 
@@ -209,6 +261,9 @@ def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: Redu
     """Reduces the tensors of all ranks with ``op``, and writes the result into the tensor of ``dst_rank``."""
     group = _group(group_name)
     group.check_peer(dst_rank, "dst_rank")
+    if is_on_gpu(tensor):
+        _gpus(group).reduce(as_tensor(tensor), dst_rank, op)
+        return
     array = _target(tensor) if group.rank == dst_rank else _array(tensor).copy()
     group.begin(f"reduce to {dst_rank} with {op.name}", array)
     _ring.reduce(group, array, op, wanted=group.rank == dst_rank)
@@ -218,6 +273,9 @@ def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> No
     """Copies the tensor of ``src_rank`` into the tensor of every other rank."""
     group = _group(group_name)
     group.check_peer(src_rank, "src_rank")
+    if is_on_gpu(tensor):
+        _gpus(group).broadcast(as_tensor(tensor), src_rank)
+        return
     array = _array(tensor) if group.rank == src_rank else _target(tensor)
     group.begin(f"broadcast from {src_rank}", array)
     _ring.broadcast(group, _connectors[group_name], array, src_rank)
@@ -225,7 +283,12 @@ def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> No
 
 def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") -> None:
     """Writes the tensors of all ranks to the list, in the order of ranks."""
-    group, array = _group(group_name), _array(tensor)
+    group = _group(group_name)
+    if is_on_gpu(tensor):
+        gpus, own = _gpus(group), as_tensor(tensor)
+        gpus.allgather(_alike([as_tensor(t) for t in tensor_list], own, group), own)
+        return
+    array = _array(tensor)
     targets = _alike([_target(t) for t in tensor_list], array, group)
     group.begin("allgather", array)
     targets[group.rank][...] = array
@@ -234,36 +297,57 @@ def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") 
 
 def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
     """Reduces the lists of all ranks element by element with ``op``, and writes element r of the result into the tensor of rank r."""
-    group, array = _group(group_name), _target(tensor)
+    group = _group(group_name)
+    if is_on_gpu(tensor):
+        gpus, own = _gpus(group), as_tensor(tensor)
+        gpus.reducescatter(own, _alike([as_tensor(t) for t in tensor_list], own, group), op)
+        return
+    array = _target(tensor)
     sources = _alike([_array(t) for t in tensor_list], array, group)
     group.begin(f"reducescatter with {op.name}", array)
     _ring.reducescatter(group, array, sources, op)
 
 
 def barrier(group_name: str = "default") -> None:
-    """Waits until all ranks have called it."""
+    """Waits until all ranks have called it, and have finished their operations on GPUs."""
     group = _group(group_name)
+    if group_name in _communicators:
+        _communicators[group_name].synchronize()
     group.begin("barrier", None)
     group.exchange(None, [])
 
 
+def synchronize(gpu_id: int) -> None:
+    """Waits until a GPU has finished its queued work. ``gpu_id`` counts the GPUs that this process sees."""
+    import torch
+
+    torch.cuda.synchronize(gpu_id)
+
+
 def send(tensor: Any, dst_rank: int, group_name: str = "default") -> None:
     """Sends the tensor to another rank. You may modify the tensor as soon as the call returns."""
-    group, array = _group(group_name), _array(tensor)
+    group = _group(group_name)
     group.check_peer(dst_rank, "dst_rank")
     if dst_rank == group.rank:
         raise RuntimeError(f"rank {dst_rank} cannot send to itself")
-    group.send(array, dst_rank)
+    if is_on_gpu(tensor):
+        _gpus(group).send(as_tensor(tensor), dst_rank)
+        return
+    group.send(_array(tensor), dst_rank)
 
 
 def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
     """Receives the next tensor from ``src_rank`` into this tensor."""
     import numpy as np
 
-    group, array = _group(group_name), _array(tensor)
+    group = _group(group_name)
     group.check_peer(src_rank, "src_rank")
     if src_rank == group.rank:
         raise RuntimeError(f"rank {src_rank} cannot receive from itself")
+    if is_on_gpu(tensor):
+        _gpus(group).receive(as_tensor(tensor), src_rank)
+        return
+    array = _array(tensor)
     source = group.receive(src_rank)
     if form(source) != form(array):
         raise ValueError(f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: they must be the same")

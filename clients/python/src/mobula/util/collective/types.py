@@ -17,17 +17,15 @@ class ReduceOp(Enum):
 
 
 class Backend:
-    """The names of the backends. In Mobula, all supported names select the same implementation."""
+    """The names of the backends. All of them move arrays on the CPU in the same way. NCCL also takes tensors on GPUs."""
 
     GLOO = "gloo"
     OBJECT_STORE = "object_store"
     NCCL = "nccl"
 
     def __new__(cls, name: str = OBJECT_STORE) -> str:  # type: ignore[misc]
-        """Validates a name. Raises ``ValueError`` for an unknown name, and ``RuntimeError`` for NCCL, which is not supported."""
+        """Validates a name. Raises ``ValueError`` for an unknown name."""
         lowered = name.lower()
-        if lowered == cls.NCCL:
-            raise RuntimeError("NCCL is not supported: this version of Mobula has collectives on the CPU only; use 'gloo'")
-        if lowered not in (cls.GLOO, cls.OBJECT_STORE, "torch_gloo"):
-            raise ValueError(f"unknown backend {name!r}: use 'gloo' or 'object_store'")
+        if lowered not in (cls.GLOO, cls.NCCL, cls.OBJECT_STORE, "torch_gloo"):
+            raise ValueError(f"unknown backend {name!r}: use 'nccl', 'gloo' or 'object_store'")
         return lowered
