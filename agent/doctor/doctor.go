@@ -2,6 +2,8 @@
 //
 // [Gather] reads the facts, and [Judge] turns them into findings without any I/O. Gather changes nothing on the machine, and contacts no other
 // machine. Each check stands for something that a node does, which the comment on its function names.
+//
+// [GPUCheck] is separate from those checks. It runs a job on a cluster.
 package doctor
 
 import (

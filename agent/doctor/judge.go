@@ -73,7 +73,7 @@ func judgeSharedMemory(f *Facts) Finding {
 	case limit < store:
 		return Finding{check, Warning, "Files may have only " + formatBytes(limit) + ", so no larger object can be stored.", raise}
 	}
-	return Finding{check, OK, "Sealed memfd files work. The size of /dev/shm does not matter.", ""}
+	return Finding{check, OK, "Sealed memfd files work. The object store does not use /dev/shm.", ""}
 }
 
 // judgeLimits checks the limits that bound the number of workers, and the memory that they can map.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +26,12 @@ nothing, and contacts no other machine.
 An error means that a node cannot work, and gives the exit status 1. A warning means that some
 programs or setups fail or are slow.
 
+With --gpus, it tests the GPUs of a cluster instead. It starts an actor on each free GPU, checks
+that their devices differ, and runs an all-reduce with NCCL. The nodes need torch. If no node is
+running, it starts one for the test.
+
   mobula doctor
+  mobula doctor --gpus --address auto
   mobula doctor --dir /var/lib/mobula/node --port 6380 --port 8080 --strict --json`
 
 // doctorOptions are the flags of doctor.
@@ -32,6 +39,8 @@ type doctorOptions struct {
 	dir            string
 	ports          []uint
 	strict, asJSON bool
+	gpus           bool
+	gpuCheck       doctor.GPUCheck
 }
 
 func newDoctor() *cobra.Command {
@@ -46,25 +55,52 @@ func newDoctor() *cobra.Command {
 	f.Lookup("port").DefValue = "" // no "default []"
 	f.BoolVar(&o.strict, "strict", false, "exit with status 1 after a warning too")
 	f.BoolVar(&o.asJSON, "json", false, "print JSON")
+	f.BoolVar(&o.gpus, "gpus", false, "test the GPUs of a cluster with torch and NCCL")
+	f.StringVar(&o.gpuCheck.Address, "address", "", "with --gpus: the cluster to test (default: the one that a Python program would use)")
+	f.DurationVar(&o.gpuCheck.Timeout, "timeout", 2*time.Minute, "with --gpus: time limit of each step")
 	return cmd
 }
 
 func (o *doctorOptions) run(cmd *cobra.Command) error {
-	cfg, err := o.config()
+	findings, err := o.check(cmd)
 	if err != nil {
 		return &usageError{err: err, command: cmd.CommandPath()}
 	}
-	findings := doctor.Judge(doctor.Gather(cmd.Context(), cfg))
 	passed := doctor.Passed(findings, o.strict)
 	if o.asJSON {
 		err = writeJSON(cmd.OutOrStdout(), object{{"passed", passed}, {"findings", findings}})
 	} else {
 		err = writeFindings(cmd.OutOrStdout(), findings)
 	}
-	if err == nil && !passed {
+	switch {
+	case err != nil || passed:
+		return err
+	case o.gpus:
+		return errors.New("the GPUs have not passed the checks")
+	default:
 		return errors.New("this machine has not passed the checks")
 	}
-	return err
+}
+
+// check runs the checks that the flags select. An error means that the flags are wrong.
+func (o *doctorOptions) check(cmd *cobra.Command) ([]doctor.Finding, error) {
+	given := cmd.Flags().Changed
+	switch {
+	case o.gpus && (given("dir") || given("port")):
+		return nil, errors.New("--dir and --port cannot be used with --gpus: name a running node with --address")
+	case !o.gpus && (given("address") || given("timeout")):
+		return nil, errors.New("--address and --timeout need --gpus")
+	case o.gpuCheck.Timeout <= 0 || o.gpuCheck.Timeout > 24*time.Hour:
+		return nil, errors.New("--timeout must be above 0, and at most 24h")
+	case o.gpus:
+		o.gpuCheck.Python = os.Getenv("MOBULA_PYTHON")
+		return o.gpuCheck.Run(cmd.Context()), nil
+	}
+	cfg, err := o.config()
+	if err != nil {
+		return nil, err
+	}
+	return doctor.Judge(doctor.Gather(cmd.Context(), cfg)), nil
 }
 
 func (o *doctorOptions) config() (cfg doctor.Config, err error) {
