@@ -19,6 +19,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/accelerator"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -89,6 +90,9 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	}
 	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetName()) > state.MaxName }) {
 		return nil, status.Errorf(codes.InvalidArgument, "the name of a resource is longer than %d bytes", state.MaxName)
+	}
+	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetFractions()) > accelerator.MaxDevices }) {
+		return nil, status.Errorf(codes.InvalidArgument, "a resource has more than %d devices", accelerator.MaxDevices)
 	}
 	found, err := m.shard.Stale().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]})
 	if err != nil {

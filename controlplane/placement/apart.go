@@ -63,7 +63,7 @@ type matching struct {
 // edge reports whether a bundle of a shape could go to a spot.
 func (m *matching) edge(shape, spot int) bool {
 	m.looks++
-	return m.spots[spot].held == 0 && m.shapes[shape].fits(m.has(spot), 1) > 0
+	return m.spots[spot].held == 0 && m.devices.limit(spot, nil, share{shape, m.shapes[shape].fits(m.has(spot), 1)}) > 0
 }
 
 // augment finds a place for one more bundle by moving others. When it has looked everywhere there is no solution: the bundles that it has asked are

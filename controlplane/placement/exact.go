@@ -143,7 +143,9 @@ next:
 				continue next
 			}
 		}
-		f[set/64] |= 1 << (set % 64)
+		if p.holdsAll(spot, func(bundle int) bool { return set>>bundle&1 != 0 }) {
+			f[set/64] |= 1 << (set % 64)
+		}
 	}
 	return f
 }

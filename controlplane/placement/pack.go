@@ -25,6 +25,7 @@ type packing struct {
 	idle     bool    // it is about what nodes have at all
 	spots    []spot  // the nodes, those first that are preferred where it makes no difference
 	room     []int64 // what a spot has, by column: spot*len(columns)+column
+	devices  devicePacking
 	sizes    []float64
 	order    []int // shapes, in the order in which they are placed
 	avoided  int   // nodes that were left out
@@ -92,6 +93,7 @@ func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
 		}
 	}
 	p.measure(parts)
+	p.devices = c.devicesOf(p)
 	return p
 }
 
@@ -208,7 +210,8 @@ func (p *packing) has(spot int) []int64 {
 func (p *packing) together() []int {
 	sums := p.sums()
 	for i := range p.spots {
-		if room := p.has(i); p.may(i) && !slices.ContainsFunc(sums, func(w want) bool { return room[w.column] < w.units }) {
+		if room := p.has(i); p.may(i) && !slices.ContainsFunc(sums, func(w want) bool { return room[w.column] < w.units }) &&
+			p.holdsAll(i, func(int) bool { return true }) {
 			return slices.Repeat([]int{i}, p.bundles)
 		}
 	}
@@ -301,7 +304,7 @@ func (f *filling) best() int {
 		if f.looks > looksMax {
 			break
 		}
-		if looked >= 0 && slices.Equal(f.has(i), f.has(looked)) {
+		if looked >= 0 && !f.devices.matter() && slices.Equal(f.has(i), f.has(looked)) {
 			f.gains[i] = f.gains[looked]
 			continue
 		}
@@ -317,8 +320,10 @@ func (f *filling) best() int {
 func (f *filling) gain(spot int) (gain float64) {
 	copy(f.scratch, f.has(spot))
 	f.looks += len(f.open)
+	var has []share
 	for _, s := range f.open {
-		if n := f.shapes[s].fits(f.scratch, len(f.shapes[s].bundles)-f.done[s]); n > 0 {
+		if n := f.devices.limit(spot, has, share{s, f.shapes[s].fits(f.scratch, len(f.shapes[s].bundles)-f.done[s])}); n > 0 {
+			has = f.devices.add(has, share{s, n})
 			f.shapes[s].take(f.scratch, n)
 			gain += float64(n) * f.sizes[s]
 		}
@@ -329,9 +334,11 @@ func (f *filling) gain(spot int) (gain float64) {
 // fill puts into a spot what it takes.
 func (f *filling) fill(spot int) {
 	room := f.has(spot)
+	var has []share
 	for _, s := range f.open {
 		bundles := f.shapes[s].bundles[f.done[s]:]
-		n := f.shapes[s].fits(room, len(bundles))
+		n := f.devices.limit(spot, has, share{s, f.shapes[s].fits(room, len(bundles))})
+		has = f.devices.add(has, share{s, n})
 		f.shapes[s].take(room, n)
 		for _, bundle := range bundles[:n] {
 			f.at[bundle] = spot
@@ -350,11 +357,11 @@ func (p *packing) even() []int {
 		held[i], turns[i] = p.spots[i].held, i
 	}
 	slices.SortStableFunc(turns, func(a, b int) int { return cmp.Compare(held[a], held[b]) })
-	at := make([]int, p.bundles)
+	at, has := make([]int, p.bundles), make([][]share, len(p.spots))
 	for _, s := range p.order {
 		turn := 0 // none before it has room for this shape
 		for _, bundle := range p.shapes[s].bundles {
-			for turn < len(turns) && p.shapes[s].fits(p.has(turns[turn]), 1) == 0 {
+			for turn < len(turns) && p.devices.limit(turns[turn], has[turns[turn]], share{s, p.shapes[s].fits(p.has(turns[turn]), 1)}) == 0 {
 				turn++
 			}
 			if turn == len(turns) {
@@ -362,7 +369,7 @@ func (p *packing) even() []int {
 			}
 			spot := turns[turn]
 			p.shapes[s].take(p.has(spot), 1)
-			at[bundle] = spot
+			at[bundle], has[spot] = spot, p.devices.add(has[spot], share{s, 1})
 			held[spot]++
 			after := turn + 1
 			for after < len(turns) && held[turns[after]] < held[spot] {

@@ -31,10 +31,11 @@ type Cluster struct {
 }
 
 type node struct {
-	id     id.Node
-	labels map[string]string
-	queued uint32
-	owns   []string // the resources that the node has
+	id       id.Node
+	labels   map[string]string
+	queued   uint32
+	owns     []string             // the resources that the node has
+	reported []*mobulav1.Quantity // the free resources in its last heartbeat
 }
 
 // column is one resource, by the slots of the nodes.
@@ -122,7 +123,7 @@ func (c *Cluster) Heartbeat(who id.Node, free []*mobulav1.Quantity, queued uint3
 	if !known {
 		return
 	}
-	c.nodes[slot].queued = queued
+	c.nodes[slot].queued, c.nodes[slot].reported = queued, free
 	for _, name := range c.nodes[slot].owns {
 		c.columns[name].free[slot] = 0
 	}

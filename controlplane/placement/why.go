@@ -156,6 +156,8 @@ next:
 // tight says why bundles do not fit of which each would, or which no node may have.
 func (p *packing) tight() string {
 	switch {
+	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK && p.any():
+		return "no node has devices for all of its bundles" + p.now() + ", because fractions of different devices do not add up"
 	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK:
 		return "the node of its other bundles takes no work"
 	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD && p.crowd >= 0:
@@ -163,7 +165,7 @@ func (p *packing) tight() string {
 	case p.strategy != mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD && len(p.shapes) == 1:
 		room := 0
 		for i := range p.spots {
-			room += p.shapes[0].fits(p.has(i), p.bundles)
+			room += p.devices.limit(i, nil, share{0, p.shapes[0].fits(p.has(i), p.bundles)})
 		}
 		return fmt.Sprintf("the nodes have room for %d of its %d bundles%s", room, p.bundles, strings.TrimPrefix(p.now(), " free"))
 	default:

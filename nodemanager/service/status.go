@@ -24,7 +24,7 @@ func (ns *nodeStatus) load() (free []*mobulav1.Quantity, queued uint32) {
 	l := ns.sched.Ledger()
 	for i := range l.Columns() {
 		if c := columnOf(i); l.Total(c) > 0 {
-			free = append(free, &mobulav1.Quantity{Name: l.Name(c), Units: l.Free(c)})
+			free = append(free, &mobulav1.Quantity{Name: l.Name(c), Units: l.Free(c), Fractions: partlyUsed(l.FreeDevices(c))})
 		}
 	}
 	waiting := 0
@@ -71,4 +71,14 @@ func (ns *nodeStatus) quantities() (total, free map[string]int64) {
 		total[l.Name(c)], free[l.Name(c)] = l.Total(c), l.Free(c)
 	}
 	return total, free
+}
+
+// partlyUsed returns the free units of the devices that are neither idle nor full.
+func partlyUsed(devices []int64) (fractions []int64) {
+	for _, free := range devices {
+		if free > 0 && free < unit {
+			fractions = append(fractions, free)
+		}
+	}
+	return fractions
 }

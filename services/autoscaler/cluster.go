@@ -170,7 +170,7 @@ func demandsOf(rows []*mobulav1.Demand, now int64) (demands []decision.Demand) {
 			d.Waited = now - row.GetSinceUnixNs()
 		}
 		for _, b := range row.GetBundles() {
-			d.Bundles = append(d.Bundles, decision.Bundle{Resources: b.GetResources(), Count: countOf(b)})
+			d.Bundles = append(d.Bundles, decision.Bundle{Resources: b.GetResources(), Count: countOf(b), Selector: b.GetLabelSelector()})
 		}
 		if d.Strategy == decision.Single || len(d.Bundles) > 0 { // Otherwise the nodes of the group are reserving its bundles.
 			demands = append(demands, d)

@@ -1042,7 +1042,9 @@ type Quantity struct {
 	// Name of the resource.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Units, as in Options.
-	Units         int64 `protobuf:"varint,2,opt,name=units,proto3" json:"units,omitempty"`
+	Units int64 `protobuf:"varint,2,opt,name=units,proto3" json:"units,omitempty"`
+	// Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
+	Fractions     []int64 `protobuf:"varint,3,rep,packed,name=fractions,proto3" json:"fractions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1089,6 +1091,13 @@ func (x *Quantity) GetUnits() int64 {
 		return x.Units
 	}
 	return 0
+}
+
+func (x *Quantity) GetFractions() []int64 {
+	if x != nil {
+		return x.Fractions
+	}
+	return nil
 }
 
 // NodeLabel is a label of a node.
@@ -6315,9 +6324,7 @@ type BeatRequest struct {
 	// Its free resources, by name as in NodeRecord.resources; at most 64. An amount is negative if the resource is oversubscribed.
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
 	// Tasks that wait there for resources or a worker.
-	Queued uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
-	// The free units of each GPU that is partly used; at most 1,024. Older nodes leave it empty.
-	GpuFractions  []int64 `protobuf:"varint,4,rep,packed,name=gpu_fractions,json=gpuFractions,proto3" json:"gpu_fractions,omitempty"`
+	Queued        uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6371,13 +6378,6 @@ func (x *BeatRequest) GetQueued() uint32 {
 		return x.Queued
 	}
 	return 0
-}
-
-func (x *BeatRequest) GetGpuFractions() []int64 {
-	if x != nil {
-		return x.GpuFractions
-	}
-	return nil
 }
 
 // BeatResponse answers it.
@@ -7286,10 +7286,11 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.CauseKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12&\n" +
 	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12.\n" +
-	"\x13exit_status_unknown\x18\x04 \x01(\bR\x11exitStatusUnknown\"4\n" +
+	"\x13exit_status_unknown\x18\x04 \x01(\bR\x11exitStatusUnknown\"R\n" +
 	"\bQuantity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05units\x18\x02 \x01(\x03R\x05units\"5\n" +
+	"\x05units\x18\x02 \x01(\x03R\x05units\x12\x1c\n" +
+	"\tfractions\x18\x03 \x03(\x03R\tfractions\"5\n" +
 	"\tNodeLabel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xe4\x03\n" +
@@ -7676,12 +7677,11 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x12\n" +
 	"\x04hash\x18\a \x01(\fR\x04hash\x12.\n" +
 	"\x06limits\x18\b \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\x12\x18\n" +
-	"\arecords\x18\t \x03(\x04R\arecords\"\x99\x01\n" +
+	"\arecords\x18\t \x03(\x04R\arecords\"t\n" +
 	"\vBeatRequest\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12'\n" +
 	"\x04free\x18\x02 \x03(\v2\x13.mobula.v1.QuantityR\x04free\x12\x16\n" +
-	"\x06queued\x18\x03 \x01(\rR\x06queued\x12#\n" +
-	"\rgpu_fractions\x18\x04 \x03(\x03R\fgpuFractions\"C\n" +
+	"\x06queued\x18\x03 \x01(\rR\x06queued\"C\n" +
 	"\fBeatResponse\x12\x19\n" +
 	"\blease_ns\x18\x01 \x01(\x03R\aleaseNs\x12\x18\n" +
 	"\aservers\x18\x02 \x03(\tR\aservers\"\xf7\x01\n" +

@@ -5,6 +5,7 @@
 package mobulav1
 
 import (
+	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
 )
@@ -365,6 +366,27 @@ func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Fractions) > 0 {
+		var pksize2 int
+		for _, num := range m.Fractions {
+			pksize2 += varintSize(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num1 := range m.Fractions {
+			num := uint64(num1)
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = writeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x1a
 	}
 	if m.Units != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Units))
@@ -4486,27 +4508,6 @@ func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.GpuFractions) > 0 {
-		var pksize2 int
-		for _, num := range m.GpuFractions {
-			pksize2 += varintSize(uint64(num))
-		}
-		i -= pksize2
-		j1 := i
-		for _, num1 := range m.GpuFractions {
-			num := uint64(num1)
-			for num >= 1<<7 {
-				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j1++
-			}
-			dAtA[j1] = uint8(num)
-			j1++
-		}
-		i = writeVarint(dAtA, i, uint64(pksize2))
-		i--
-		dAtA[i] = 0x22
-	}
 	if m.Queued != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Queued))
 		i--
@@ -5396,6 +5397,13 @@ func (m *Quantity) SizeVT() (n int) {
 	}
 	if m.Units != 0 {
 		n += 1 + varintSize(uint64(m.Units))
+	}
+	if len(m.Fractions) > 0 {
+		l = 0
+		for _, e := range m.Fractions {
+			l += varintSize(uint64(e))
+		}
+		n += 1 + varintSize(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7451,13 +7459,6 @@ func (m *BeatRequest) SizeVT() (n int) {
 	if m.Queued != 0 {
 		n += 1 + varintSize(uint64(m.Queued))
 	}
-	if len(m.GpuFractions) > 0 {
-		l = 0
-		for _, e := range m.GpuFractions {
-			l += varintSize(uint64(e))
-		}
-		n += 1 + varintSize(uint64(l)) + l
-	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -8229,6 +8230,58 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 			} else {
 				m.Units |= int64(varint)
 				iNdEx = next
+			}
+		case 3:
+			if wireType == 0 {
+				var v int64
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					v |= int64(varint)
+					iNdEx = next
+				}
+				m.Fractions = append(m.Fractions, v)
+			} else if wireType == 2 {
+				var packedLen int
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
+					iNdEx = next
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Fractions) == 0 {
+					m.Fractions = make([]int64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v int64
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						v |= int64(varint)
+						iNdEx = next
+					}
+					m.Fractions = append(m.Fractions, v)
+				}
+			} else {
+				return wrongWireType("Fractions", wireType)
 			}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)

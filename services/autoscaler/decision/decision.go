@@ -71,6 +71,8 @@ const (
 type Bundle struct {
 	Resources Resources
 	Count     int
+	// Selector has conditions on the labels of each bundle's node. They apply in addition to those of the Demand.
+	Selector map[string]string
 }
 
 // Demand is some equal tasks, actors or placement groups.

@@ -47,7 +47,7 @@ func TestEachKindOfDemandGetsTheNodesThatItNeeds(t *testing.T) {
 	zoned := group("zoned", cpus(2), 10)
 	zoned.Labels = map[string]string{"zone": "b"}
 	groups := []Group{group("small", cpus(4), 10), group("large", cpus(16), 1), group("gpu", Resources{"CPU": 64 * Unit, gpu: 4 * Unit}, 2), zoned}
-	bundles := func(count int, r Resources) []Bundle { return []Bundle{{r, count}} }
+	bundles := func(count int, r Resources) []Bundle { return []Bundle{{r, count, nil}} }
 	for name, c := range map[string]struct {
 		demand   Demand
 		launches string
@@ -65,10 +65,14 @@ func TestEachKindOfDemandGetsTheNodesThatItNeeds(t *testing.T) {
 		"an unknown resource":  {Demand{Count: 1, Resources: Resources{"TPU": Unit}}, "", Unmeetable, "a node of group large has TPU 0"},
 		"one node":             {Demand{Count: 2, Resources: cpus(1), Node: "head"}, "", Occupied, "waits for room on the present nodes"},
 		"PACK":                 {Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(2, cpus(2))}, "+1 small", Starting, ""},
+		"a bundle's label":     {Demand{Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(1), 1, nil}, {cpus(1), 3, zoned.Labels}}}, "+2 zoned", Starting, ""},
+		"packed with a label":  {Demand{Count: 1, Strategy: StrictPack, Bundles: []Bundle{{cpus(2), 1, nil}, {cpus(1), 1, zoned.Labels}}}, "", Unmeetable, "match zone=b"},
+		"halves of GPUs":       {Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(8, Resources{gpu: Unit / 2})}, "+1 gpu", Starting, ""},
+		"larger fractions":     {Demand{Count: 1, Strategy: Anywhere, Bundles: bundles(5, Resources{gpu: 6000})}, "+2 gpu", Starting, ""},
 		"STRICT_PACK":          {Demand{Count: 1, Strategy: StrictPack, Bundles: bundles(3, cpus(2))}, "+1 large", Starting, ""},
 		"STRICT_SPREAD":        {Demand{Count: 2, Strategy: StrictSpread, Bundles: bundles(3, cpus(1))}, "+3 zoned", Starting, ""},
 		"all bundles or none":  {Demand{Count: 1, Strategy: StrictSpread, Bundles: bundles(3, Resources{gpu: Unit})}, "", Limit, "at most 2 nodes"},
-		"an impossible bundle": {Demand{Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(4), 1}, {Resources{"TPU": Unit}, 1}}}, "", Unmeetable, "TPU 0"},
+		"an impossible bundle": {Demand{Count: 1, Strategy: Anywhere, Bundles: []Bundle{{cpus(4), 1, nil}, {Resources{"TPU": Unit}, 1, nil}}}, "", Unmeetable, "TPU 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

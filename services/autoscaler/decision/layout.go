@@ -2,6 +2,7 @@ package decision
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 
@@ -44,15 +45,16 @@ type item struct {
 	Demand
 	index    int // in the observation
 	key      string
-	parts    []part // largest first
+	parts    []part // those with the most conditions first, and then the largest
 	selector *selector
 }
 
 // part is some equal bundles, or one task.
 type part struct {
-	resources Resources
-	needs     []need
-	count     int
+	resources  Resources
+	needs      []need
+	count      int
+	conditions [][2]string // the labels and expressions of the bundles' selectors
 }
 
 // need is a positive amount of the resource in a column.
@@ -104,7 +106,7 @@ func (l *layout) items(demands []Demand, selectors map[string]*selector) []*item
 		if c := cmp.Or(cmp.Compare(len(b.Node), len(a.Node)), cmp.Compare(b.Strategy, a.Strategy), cmp.Compare(len(b.Selector), len(a.Selector))); c != 0 {
 			return c
 		}
-		return cmp.Or(largerFirst(a.parts[0], b.parts[0]), cmp.Compare(a.key, b.key))
+		return cmp.Or(harderFirst(a.parts[0], b.parts[0]), cmp.Compare(a.key, b.key))
 	})
 	return items
 }
@@ -112,22 +114,25 @@ func (l *layout) items(demands []Demand, selectors map[string]*selector) []*item
 // parts returns what one task or placement group needs. There is at least one part.
 func (l *layout) parts(d Demand) []part {
 	var parts []part
+	d.Bundles = roundToDevices(d.Bundles)
 	switch {
 	case d.Strategy == Single:
 		parts = []part{{resources: d.Resources, count: 1}}
 	case d.Strategy == StrictPack || len(d.Bundles) == 0:
 		sum := make(Resources)
+		var conditions [][2]string
 		for _, b := range d.Bundles {
+			conditions = appendConditions(conditions, b.Selector)
 			for name, units := range b.Resources {
 				sum[name] += units * int64(b.Count)
 			}
 		}
-		parts = []part{{resources: sum, count: 1}}
+		parts = []part{{resources: sum, count: 1, conditions: conditions}}
 	default:
 		for _, b := range d.Bundles {
-			parts = append(parts, part{resources: b.Resources, count: b.Count})
+			parts = append(parts, part{resources: b.Resources, count: b.Count, conditions: appendConditions(nil, b.Selector)})
 		}
-		slices.SortStableFunc(parts, largerFirst)
+		slices.SortStableFunc(parts, harderFirst)
 	}
 	for i, p := range parts {
 		for name, units := range p.resources { // No result depends on the numbers of the columns, or on the order of the needs.
@@ -142,7 +147,24 @@ func (l *layout) parts(d Demand) []part {
 	return parts
 }
 
-func largerFirst(a, b part) int {
+// appendConditions appends the conditions of a selector in the order of their labels.
+func appendConditions(conditions [][2]string, selector map[string]string) [][2]string {
+	for _, label := range slices.Sorted(maps.Keys(selector)) {
+		conditions = append(conditions, [2]string{label, selector[label]})
+	}
+	return conditions
+}
+
+// unmet returns the index of the first condition of a part that a node with these labels does not meet, or -1.
+func (p part) unmet(has map[string]string) int {
+	return slices.IndexFunc(p.conditions, func(c [2]string) bool { return !labels.Meets(has, c[0], c[1]) })
+}
+
+// harderFirst orders parts by their number of conditions, and then by their size.
+func harderFirst(a, b part) int {
+	if c := cmp.Compare(len(b.conditions), len(a.conditions)); c != 0 {
+		return c
+	}
 	x, y := a.resources, b.resources
 	return cmp.Or(cmp.Compare(y[gpu], x[gpu]), cmp.Compare(len(y), len(x)), cmp.Compare(y["CPU"], x["CPU"]), cmp.Compare(y["memory"], x["memory"]))
 }
@@ -247,4 +269,6 @@ func (s *selector) prefers(h *host) bool {
 }
 
 // canHold reports whether a host could take one bundle of a part if it were idle.
-func (it *item) canHold(h *host, p part) bool { return fitting(p.needs, h.total) > 0 && it.allows(h) }
+func (it *item) canHold(h *host, p part) bool {
+	return fitting(p.needs, h.total) > 0 && it.allows(h) && p.unmet(h.labels) < 0
+}

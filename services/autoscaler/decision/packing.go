@@ -174,7 +174,7 @@ func (p *packing) place(it *item, part part, count int) (unplaced int) {
 				return 0
 			}
 			room := fitting(part.needs, b.left)
-			if room == 0 || settled && b.fragmented || it.Strategy == StrictSpread && b.attempt == p.attempt || !it.allows(b.host) {
+			if room == 0 || settled && b.fragmented || it.Strategy == StrictSpread && b.attempt == p.attempt || !it.allows(b.host) || part.unmet(b.labels) >= 0 {
 				continue
 			}
 			count -= p.put(it, placement{bin: b, needs: part.needs, count: min(count, room)})

@@ -78,7 +78,7 @@ func (w *world) randomDemand() Demand {
 	case 0:
 		d.Selector = map[string]string{"zone": fmt.Sprint(w.rng.IntN(3))}
 	case 1:
-		d = Demand{Count: 1, Strategy: Strategy(1 + w.rng.IntN(3)), Bundles: []Bundle{{resources(), 1 + w.rng.IntN(4)}}}
+		d = Demand{Count: 1, Strategy: Strategy(1 + w.rng.IntN(3)), Bundles: []Bundle{{resources(), 1 + w.rng.IntN(4), nil}}}
 	}
 	return d
 }

@@ -38,6 +38,9 @@ func (d Demand) shape() string {
 		bundles := make([]string, len(d.Bundles))
 		for i, b := range d.Bundles {
 			bundles[i] = fmt.Sprintf("%d x {%v}", b.Count, b.Resources)
+			if len(b.Selector) > 0 {
+				bundles[i] += " where " + labels.Format(b.Selector)
+			}
 		}
 		text = "placement group of " + list(bundles, ", ") + map[Strategy]string{StrictPack: " on one node", StrictSpread: " on different nodes"}[d.Strategy]
 	}
@@ -52,11 +55,7 @@ func (d Demand) shape() string {
 
 // conditions describes the selector and its fallbacks.
 func (d Demand) conditions() string {
-	words := make([]string, 0, len(d.Selector))
-	for _, label := range slices.Sorted(maps.Keys(d.Selector)) {
-		words = append(words, label+"="+d.Selector[label])
-	}
-	return strings.Join(append([]string{strings.Join(words, ",")}, d.Fallbacks...), " or ")
+	return strings.Join(append([]string{labels.Format(d.Selector)}, d.Fallbacks...), " or ")
 }
 
 // launchReason says why the pool needs its new nodes.
@@ -122,6 +121,8 @@ func (l *layout) shortfalls(it *item, p part) string {
 	for i, g := range l.pools[:min(len(l.pools), namedMax)] {
 		if label, expression := labels.Unmet(g.Labels, it.Selector); label != "" {
 			words[i] = fmt.Sprintf("group %s does not match %s=%s", g.Name, label, expression)
+		} else if at := p.unmet(g.Labels); at >= 0 {
+			words[i] = fmt.Sprintf("group %s does not match %s=%s", g.Name, p.conditions[at][0], p.conditions[at][1])
 		}
 		for _, name := range slices.Sorted(maps.Keys(p.resources)) {
 			if has := g.Resources[name]; has < p.resources[name] {

@@ -195,12 +195,14 @@ class Cause(_message.Message):
     def __init__(self, kind: _Optional[_Union[CauseKind, str]] = ..., message: _Optional[str] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., exit_status_unknown: bool = ...) -> None: ...
 
 class Quantity(_message.Message):
-    __slots__ = ("name", "units")
+    __slots__ = ("name", "units", "fractions")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UNITS_FIELD_NUMBER: _ClassVar[int]
+    FRACTIONS_FIELD_NUMBER: _ClassVar[int]
     name: str
     units: int
-    def __init__(self, name: _Optional[str] = ..., units: _Optional[int] = ...) -> None: ...
+    fractions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, name: _Optional[str] = ..., units: _Optional[int] = ..., fractions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class NodeLabel(_message.Message):
     __slots__ = ("name", "value")
@@ -1032,16 +1034,14 @@ class GetShardResponse(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., leader: bool = ..., hash: _Optional[bytes] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., records: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BeatRequest(_message.Message):
-    __slots__ = ("ref", "free", "queued", "gpu_fractions")
+    __slots__ = ("ref", "free", "queued")
     REF_FIELD_NUMBER: _ClassVar[int]
     FREE_FIELD_NUMBER: _ClassVar[int]
     QUEUED_FIELD_NUMBER: _ClassVar[int]
-    GPU_FRACTIONS_FIELD_NUMBER: _ClassVar[int]
     ref: NodeRef
     free: _containers.RepeatedCompositeFieldContainer[Quantity]
     queued: int
-    gpu_fractions: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ..., gpu_fractions: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ...) -> None: ...
 
 class BeatResponse(_message.Message):
     __slots__ = ("lease_ns", "servers")

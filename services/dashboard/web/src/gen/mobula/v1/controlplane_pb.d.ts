@@ -158,6 +158,13 @@ export declare type Quantity = Message<"mobula.v1.Quantity"> & {
    * @generated from field: int64 units = 2;
    */
   units: bigint;
+
+  /**
+   * Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
+   *
+   * @generated from field: repeated int64 fractions = 3;
+   */
+  fractions: bigint[];
 };
 
 /**
@@ -179,6 +186,13 @@ export declare type QuantityJson = {
    * @generated from field: int64 units = 2;
    */
   units?: string;
+
+  /**
+   * Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
+   *
+   * @generated from field: repeated int64 fractions = 3;
+   */
+  fractions?: string[];
 };
 
 /**
