@@ -102,7 +102,12 @@ func (pg *placementGroups) decidingPeer(t *template, p *placementGroup, g *mobul
 		staysHere := ownWork && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (bundle >= 0 || t.routing.returned) && p.lane != nil && !p.removed
 		return owner, p == nil || elsewhere || ownWork && !staysHere
 	}
-	if driverLink := t.job.driverLink; driverLink != nil {
+	if ownWork && elsewhere && bundle == -1 {
+		return p.from.node, true
+	}
+	// If the driver's node is not the owner, it offers a peer only its own bundles. So work that may need the others waits for a search.
+	needsOwner := p == nil && bundle == -1 && !t.routing.groupSearched && (shape.Len() > 0 || len(t.options.GetLabelSelector()) > 0)
+	if driverLink := t.job.driverLink; driverLink != nil && !needsOwner {
 		return driverLink.node, elsewhere || p == nil && !t.routing.fromPeer
 	}
 	return id.Node{}, false

@@ -209,7 +209,7 @@ func (pg *placementGroups) ownedHere(group []byte) bool {
 }
 
 // searchOwnerFor looks for the owner of a template's group in the background, and then routes the template's tasks again. If a node does not
-// answer, that starts another search.
+// answer, that starts another search, unless the tasks can go to the driver's node instead.
 func (pg *placementGroups) searchOwnerFor(t *template, group []byte) {
 	pg.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(pg.ctx, queryTimeout)
@@ -217,7 +217,7 @@ func (pg *placementGroups) searchOwnerFor(t *template, group []byte) {
 		_, err := pg.search.findOwner(ctx, t.job, group)
 		pg.loop.locked(func() {
 			if t.uses > 0 && !t.job.Ended() && !pg.loop.closing() {
-				t.routing.groupSearched = err == nil
+				t.routing.groupSearched = err == nil || t.job.driverLink != nil && !t.routing.fromPeer
 				pg.spillback.reclassify(t)
 			}
 		})

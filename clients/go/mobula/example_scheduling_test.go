@@ -57,6 +57,18 @@ func ExampleNewPlacementGroup() {
 	// 9 <nil>
 }
 
+func ExampleNewPlacementGroupOn() {
+	bundles, selectors := []mobula.Bundle{{"CPU": 1}, {"CPU": 1}}, []mobula.Selector{{"zone": "b"}, {"zone": "!b"}}
+	group := must(mobula.NewPlacementGroupOn(ctx, mobula.StrategyPack, bundles, selectors))
+	for i := range bundles {
+		fmt.Println(zoneOf(demo.InfoRemote(ctx, mobula.InBundle(group, i))))
+	}
+	check(group.Remove(ctx))
+	// Output:
+	// b
+	// a
+}
+
 func ExampleGetPlacementGroup() {
 	group := must(mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, mobula.Name("training")))
 	fmt.Println(must(mobula.GetPlacementGroup(ctx, "training")) == group)

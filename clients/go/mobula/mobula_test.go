@@ -147,6 +147,9 @@ func TestInvalidArgumentsAreRefused(t *testing.T) {
 	for _, b := range []mobula.Bundle{{}, {"CPU": 0}, {"CPU": -1}, {"CPU": math.NaN()}, {"memory": math.Inf(1)}} {
 		_, errs[fmt.Sprint(b)] = mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{b})
 	}
+	for _, selectors := range [][]mobula.Selector{nil, {{"": "a"}}, {{"zone": "notin(a)"}}} {
+		_, errs[fmt.Sprint(selectors)] = mobula.NewPlacementGroupOn(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, selectors)
+	}
 	_, errs["option of a group"] = mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1}}, mobula.CPU(1))
 	_, errs["strategy"] = mobula.NewPlacementGroup(ctx, 0, []mobula.Bundle{{"CPU": 1}})
 	_, errs["state"] = mobula.ListActors(ctx, mobula.Filter{State: "RUNNING"})

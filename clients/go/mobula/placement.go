@@ -21,6 +21,9 @@ import (
 // Bundle is the resources that a placement group reserves together on one node: "CPU", "GPU" and custom resources in units, and "memory" in bytes.
 type Bundle map[string]float64
 
+// Selector maps labels to the expressions that a node must match, in the syntax of LabelSelector. An empty Selector matches every node.
+type Selector map[string]string
+
 // PlacementStrategy says how the bundles of a placement group are placed on nodes.
 type PlacementStrategy uint8
 
@@ -37,7 +40,7 @@ const (
 )
 
 // PlacementGroup refers to bundles of resources that are reserved atomically. The options InGroup and InBundle run tasks and actors in it. It may be
-// copied and passed to calls. The group exists until it is removed or, unless it is Detached, until its job ends.
+// copied, and passed to calls and other jobs. The group exists until it is removed or, unless it is Detached, until its job ends.
 type PlacementGroup struct {
 	// ID is the group's id in hexadecimal.
 	ID string
@@ -46,7 +49,16 @@ type PlacementGroup struct {
 // NewPlacementGroup creates a placement group. It does not wait for the resources: work in the group waits for them, and so does WaitReady. The only
 // options that apply are Name and Detached.
 func NewPlacementGroup(ctx context.Context, strategy PlacementStrategy, bundles []Bundle, options ...Option) (PlacementGroup, error) {
+	return NewPlacementGroupOn(ctx, strategy, bundles, make([]Selector, len(bundles)), options...)
+}
+
+// NewPlacementGroupOn is NewPlacementGroup with one selector for each bundle. A bundle is placed only on a node that matches its selector, also
+// after its first node is lost. If no node matches, the group waits until one joins.
+func NewPlacementGroupOn(ctx context.Context, strategy PlacementStrategy, bundles []Bundle, selectors []Selector, options ...Option) (PlacementGroup, error) {
 	q, err := groupRequest(strategy, bundles, options)
+	if err == nil {
+		err = setSelectors(ctx, q.GetBundles(), selectors)
+	}
 	if err != nil {
 		return PlacementGroup{}, public(fmt.Errorf("create a placement group: %w", err))
 	}
@@ -87,6 +99,26 @@ func groupRequest(strategy PlacementStrategy, bundles []Bundle, options []Option
 		q.Bundles = append(q.Bundles, &mobulav1.Bundle{Resources: resources})
 	}
 	return q, nil
+}
+
+// setSelectors checks the selectors of a group, and adds them to its bundles.
+func setSelectors(ctx context.Context, bundles []*mobulav1.Bundle, selectors []Selector) error {
+	if len(selectors) != len(bundles) {
+		return fmt.Errorf("there are %d selectors for %d bundles", len(selectors), len(bundles))
+	}
+	rt, _ := core.From(ctx)
+	for i, selector := range selectors {
+		if len(selector) > 0 && rt != nil && !rt.Session.Welcome().GetBundleSelectors() {
+			return errors.New("a bundle has a selector, which this program's node is too old to support: upgrade the cluster")
+		}
+		for label, expression := range selector {
+			if !isLabelExpression(expression) {
+				return fmt.Errorf(`bundle %d, label %s: %q is not "value", "in(a,b)" or "exists()", or one of them after "!"`, i, label, expression)
+			}
+		}
+		bundles[i].LabelSelector = selector
+	}
+	return nil
 }
 
 // units converts the quantities of a bundle to the protocol's units.
@@ -137,9 +169,11 @@ type PlacementGroupStatus struct {
 	Bundles []Bundle
 	// NodeIDs has the node of each bundle in hexadecimal. It is empty until the bundles are reserved.
 	NodeIDs []string
+	// Selectors has the selector of each bundle.
+	Selectors []Selector
 }
 
-// ListPlacementGroups lists the placement groups on all nodes that the job can use: its own, and the named or detached groups of its namespace.
+// ListPlacementGroups lists the job's own placement groups on all nodes, and the named or detached groups of its namespace.
 func ListPlacementGroups(ctx context.Context) ([]PlacementGroupStatus, error) {
 	groups, err := listGroups(ctx, new(mobulav1.ListPlacementGroups))
 	var rows []PlacementGroupStatus
@@ -149,6 +183,7 @@ func ListPlacementGroups(ctx context.Context) ([]PlacementGroupStatus, error) {
 		}
 		for _, b := range g.GetBundles() {
 			row.Bundles = append(row.Bundles, quantities(b.GetResources()))
+			row.Selectors = append(row.Selectors, b.GetLabelSelector())
 		}
 		for _, node := range g.GetBundleNodes() {
 			row.NodeIDs = append(row.NodeIDs, hexID(node))

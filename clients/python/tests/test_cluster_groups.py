@@ -85,7 +85,7 @@ def cluster(binary):
 
 @pytest.fixture(scope="module")
 def nodes(cluster):
-    return {"head": cluster.head_node} | {zone: cluster.add_node(num_cpus=2, labels={"zone": zone}) for zone in "ab"}
+    return {"head": cluster.head_node} | {zone: cluster.add_node(num_cpus=2, num_gpus=2, labels={"zone": zone}) for zone in "ab"}
 
 
 @pytest.fixture
@@ -137,6 +137,11 @@ def test_the_selector_of_a_task_chooses_among_the_bundles(nodes, create):
             mobula.get(where.options(label_selector={"zone": zone}, scheduling_strategy=InGroup(group, index)).remote(), timeout=60)
 
 
+def test_fractions_of_different_gpus_do_not_add_up(nodes, create):
+    assert sorted(placed(create([{"GPU": 0.6}] * 4))) == sorted([nodes["a"].node_id, nodes["b"].node_id] * 2)
+    assert len(placed(create([{"GPU": 0.25}] * 4))) == 4  # By its sum, a node would have room for three of them.
+
+
 @pytest.mark.parametrize("selectors", [{"zone": "a"}, [{}, {}], ["zone"], [{"zone": 1}], [{"zone": "notin(a)"}], [{"mobula.dev/role": "member"}]])
 def test_invalid_selectors_are_refused(cluster, selectors):
     with pytest.raises(ValueError, match="label"):
@@ -161,6 +166,12 @@ def test_another_job_uses_a_group_and_leaves_it_intact(nodes, create, driver, su
     first, _ = placed(group)
     subprocess.run([sys.executable, "-c", USER, nodes[driver].directory, submitter], input=pickle.dumps(group), check=True, timeout=100)
     assert mobula.get(where.options(scheduling_strategy=InGroup(group, 0)).remote(), timeout=60) == first
+
+
+def test_a_node_without_bundles_uses_all_bundles_of_another_jobs_group(nodes):
+    with start_creator(nodes["a"], "", "head", "a") as creator:
+        group = bytes.fromhex(creator.stdout.readline())
+        subprocess.run([sys.executable, "-c", USER, nodes["head"].directory, "b"], input=group, check=True, timeout=100)
 
 
 def test_the_work_of_other_jobs_stops_when_the_creator_exits(nodes):

@@ -160,7 +160,7 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
 }
 
 /** Warns of conditions that a node would not understand. It cannot refuse them, because the value of a label may itself have parentheses. */
-function checkLabelSelector(selector: Readonly<Record<string, unknown>>): void {
+export function checkLabelSelector(selector: Readonly<Record<string, unknown>>): void {
   if (typeof selector !== "object" || Array.isArray(selector)) throw invalid('the option labelSelector must be an object, such as { zone: "a" }');
   for (const [label, expression] of Object.entries(selector)) {
     if (label === "") warnOnce("the option labelSelector has an empty label, which no node has");

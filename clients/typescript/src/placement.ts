@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { session } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import { type PlacementGroupInfo, PlacementGroupInfo_State, PlacementGroupStrategy } from "./gen/mobula/v1/session_pb.js";
-import { idBytes, invalid, refuseUnknown, units, whole } from "./options.js";
+import { checkLabelSelector, idBytes, invalid, refuseUnknown, units, whole } from "./options.js";
 import type { Session, WaitOptions } from "./session.js";
 import { runOutside } from "./task.js";
 
@@ -24,9 +24,11 @@ export interface Bundle {
   readonly memory?: number;
   /** Custom resources. */
   readonly resources?: Readonly<Record<string, number>>;
+  /** Labels that the bundle's node must have, as in the option `labelSelector` of a call. If no node matches, the group waits. */
+  readonly labelSelector?: Readonly<Record<string, string>>;
 }
 
-/** A placement group whose bundles have been reserved. It is plain data, so it can be passed to tasks and actors. */
+/** A placement group whose bundles have been reserved. It is plain data, so it can be passed to tasks, actors and other programs. */
 export interface PlacementGroup {
   /** The group's id in hexadecimal. */
   readonly id: string;
@@ -57,6 +59,9 @@ export async function placementGroup(bundles: readonly Bundle[], options: Placem
   const s = session();
   const placementGroupId = randomBytes(16);
   const value = { placementGroupId, bundles: bundles.map(encodeBundle), strategy: STRATEGIES[strategy], name, detached: lifetime === "detached" };
+  if (!s.welcome.bundleSelectors && value.bundles.some(({ labelSelector }) => Object.keys(labelSelector).length > 0)) {
+    throw invalid("a bundle has a labelSelector, which this program's node is too old to support: upgrade the cluster");
+  }
   const remove = async () => {
     await s.query({ case: "removePlacementGroup", value: { placementGroupId } });
   };
@@ -87,7 +92,7 @@ export interface PlacementGroupStatus extends PlacementGroup {
   readonly state: "pending" | "created" | "removed";
 }
 
-/** Lists the placement groups on all nodes that this program can use: its own, and the named or detached groups of its namespace. */
+/** Lists this program's placement groups on all nodes, and the named or detached groups of its namespace. */
 export async function listPlacementGroups(options: WaitOptions = {}): Promise<PlacementGroupStatus[]> {
   refuseUnknown(options, ["signal", "timeoutMs"]);
   const { placementGroups } = await session().query({ case: "listPlacementGroups", value: {} }, options);
@@ -127,9 +132,11 @@ function groupOf({ placementGroupId, bundleNodes }: PlacementGroupInfo): Placeme
   return { id: Buffer.from(placementGroupId).toString("hex"), nodeIds: bundleNodes.map((id) => Buffer.from(id).toString("hex")) };
 }
 
-function encodeBundle(bundle: Bundle): { resources: Record<string, bigint> } {
-  refuseUnknown(bundle, ["numCpus", "numGpus", "memory", "resources"]);
+function encodeBundle(bundle: Bundle): { resources: Record<string, bigint>; labelSelector: Record<string, string> } {
+  refuseUnknown(bundle, ["numCpus", "numGpus", "memory", "resources", "labelSelector"]);
   const { numCpus = 0, numGpus = 0, memory = 0, resources = {} } = bundle;
+  const labelSelector = bundle.labelSelector ?? {};
+  checkLabelSelector(labelSelector);
   const amounts = new Map([
     ["CPU", units("numCpus", numCpus)],
     ["GPU", units("numGpus", numGpus)],
@@ -141,5 +148,5 @@ function encodeBundle(bundle: Bundle): { resources: Record<string, bigint> } {
   }
   const wanted = [...amounts].filter(([, amount]) => amount > 0);
   if (wanted.length === 0) throw invalid("a bundle has no resources");
-  return { resources: Object.fromEntries(wanted) };
+  return { resources: Object.fromEntries(wanted), labelSelector };
 }

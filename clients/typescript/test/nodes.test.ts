@@ -50,6 +50,13 @@ test("tasks run in the bundle that they name, until the group is removed", async
   await assert.rejects(mobula.getPlacementGroup("pair"), { code: "NOT_FOUND" });
 });
 
+test("bundles choose their nodes by label", async () => {
+  const inZone = (zone: string) => ({ numCpus: 0.5, labelSelector: { zone } });
+  const group = await mobula.placementGroup([inZone("b"), inZone("!b")]);
+  assert.deepEqual(group.nodeIds, [member.id, head.id]);
+  await mobula.removePlacementGroup(group);
+});
+
 test("a group that is not reserved in time is removed", async () => {
   await assert.rejects(mobula.placementGroup([{ numCpus: 64 }], { name: "huge", timeoutMs: 20 }), { code: "GET_TIMEOUT" });
   await assert.rejects(mobula.getPlacementGroup("huge"), { code: "NOT_FOUND" });

@@ -30,17 +30,6 @@ def check_bundles(bundles: object) -> None:
             raise ValueError(f"Bundles cannot be an empty dictionary or resources with only 0 values. Got the bundle {dict(bundle)!r}.")
 
 
-def check_selectors(option: str, selectors: object, count: int) -> None:
-    """Raises ValueError unless the value of an option is a list of ``count`` valid label selectors."""
-    if not isinstance(selectors, list) or len(selectors) != count:
-        raise ValueError(f"{option} must be a list with one label selector for each of the {count} bundles, not {selectors!r}")
-    for selector in selectors:
-        if not isinstance(selector, Mapping) or not all(isinstance(value, str) for value in selector.values()):
-            raise ValueError(f'each selector of {option} must be a dict of strings, such as {{"zone": "a"}}, not {selector!r}')
-        if wrong := options.bad_selector(selector):
-            raise ValueError(f"{option}: {wrong}")
-
-
 def encode_bundles(bundles: Sequence[Mapping[str, float]], selectors: Sequence[Mapping[str, str]] | None) -> list[session_pb2.Bundle]:
     """Converts checked bundles. Raises ValueError if a bundle has two conditions on one label, or if the node would ignore a selector."""
     connected = session()

@@ -6,9 +6,10 @@ import os
 from typing import Any
 
 from mobula._calls.api import get
-from mobula._calls.bundles import check_bundles, check_selectors, decode_bundle, encode_bundles
+from mobula._calls.bundles import check_bundles, decode_bundle, encode_bundles
 from mobula._calls.decorator import remote
 from mobula._calls.ids import PlacementGroupID
+from mobula._calls.labels import check_selectors
 from mobula._calls.strategies import PlacementGroupBase, PlacementGroupSchedulingStrategy
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.ask import ask

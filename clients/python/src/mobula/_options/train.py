@@ -40,9 +40,10 @@ TABLE = Table(
         "ScalingConfig": {
             "num_workers resources_per_worker": _TRAINER,
             "use_gpu placement_strategy accelerator_type trainer_resources": Tested("test_a_scaling_config_becomes_bundles"),
+            "label_selector": Tested("test_workers_run_on_the_nodes_that_they_select"),
             "elastic_resize_monitor_interval_s": Tested("test_an_elastic_group_grows_at_a_checkpoint"),
         },
-        "PlacementGroupFactory": {"strategy": _TUNER},
+        "PlacementGroupFactory": {"strategy": _TUNER, "bundle_label_selector": Tested("test_trials_run_on_the_nodes_that_they_select")},
         "Checkpoint": {"filesystem": Tested("test_a_checkpoint_is_used_where_it_is")},
         "Checkpoint.to_directory": {"path": Tested("test_a_checkpoint_is_used_where_it_is")},
         "Result": {"checkpoint error path best_checkpoints": _TUNER, "return_value": _TRAINER},

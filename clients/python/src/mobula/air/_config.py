@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from mobula._calls.labels import check_selectors
 from mobula.air._location import Location, is_remote, is_uri, locate
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory
@@ -97,6 +98,8 @@ class ScalingConfig:
     trainer_resources: dict[str, float] | None = None
     elastic_resize_monitor_interval_s: float = 60.0
     """How long an elastic group below its maximum size runs before it checks for free resources, in seconds."""
+    label_selector: dict[str, str] | list[dict[str, str]] | None = None
+    """Conditions on the labels of the workers' nodes: one selector for all workers, or a list with one for each."""
 
     @property
     def min_workers(self) -> int:
@@ -131,9 +134,16 @@ class ScalingConfig:
         """The resources of the whole training run."""
         return self.as_placement_group_factory().required_resources
 
+    def _selectors(self) -> list[dict[str, str]]:
+        """Returns the label selector of each worker. Raises ValueError if ``label_selector`` is invalid."""
+        selectors = self.label_selector if isinstance(self.label_selector, list) else [self.label_selector or {}] * self.max_workers
+        check_selectors("label_selector", selectors, self.max_workers)
+        return selectors
+
     def as_placement_group_factory(self) -> PlacementGroupFactory:
         """Returns a bundle for the coordinating process, and one for each worker."""
-        return PlacementGroupFactory([self.trainer_resources or {}, *[self.worker_resources] * self.max_workers], self.placement_strategy)
+        bundles = [self.trainer_resources or {}, *[self.worker_resources] * self.max_workers]
+        return PlacementGroupFactory(bundles, self.placement_strategy, bundle_label_selector=[{}, *self._selectors()])
 
 
 @dataclass

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from mobula._calls.labels import check_selectors
+
 
 class PlacementGroupFactory:
     """Bundles of resources: the first for a trial's own process, the others for the tasks and actors that it starts."""
 
-    def __init__(self, bundles: Sequence[Mapping[str, float]], strategy: str = "PACK") -> None:
+    bundle_label_selector: list[dict[str, str]] | None = None
+    """For each of ``bundles``, the conditions on the labels of its node. It is None if there are no conditions."""
+
+    def __init__(
+        self, bundles: Sequence[Mapping[str, float]], strategy: str = "PACK", *, bundle_label_selector: list[dict[str, str]] | None = None
+    ) -> None:
         if not bundles or not all(isinstance(bundle, Mapping) for bundle in bundles):
             raise ValueError(f'bundles must be a list of dicts, such as [{{"CPU": 1}}, {{"GPU": 1}}], not {bundles!r}')
         for bundle in bundles:
@@ -19,6 +26,13 @@ class PlacementGroupFactory:
         self.head_bundle_is_empty = not needed[0]
         self.bundles = [bundle for bundle in needed if bundle]
         self.strategy = strategy
+        if bundle_label_selector:
+            check_selectors("bundle_label_selector", bundle_label_selector, len(needed))
+            pairs = list(zip(needed, bundle_label_selector, strict=True))
+            if any(selector and not bundle for bundle, selector in pairs):
+                raise ValueError("a bundle without resources cannot have a label selector")
+            if any(bundle_label_selector):
+                self.bundle_label_selector = [dict(selector) for bundle, selector in pairs if bundle]
 
     @property
     def head_cpus(self) -> float:
@@ -41,4 +55,5 @@ class PlacementGroupFactory:
         return hash(tuple(frozenset(bundle.items()) for bundle in self.bundles))
 
     def __repr__(self) -> str:
-        return f"PlacementGroupFactory({[{}] * self.head_bundle_is_empty + self.bundles}, strategy={self.strategy!r})"
+        selectors = f", bundle_label_selector={[{}] * self.head_bundle_is_empty + self.bundle_label_selector}" if self.bundle_label_selector else ""
+        return f"PlacementGroupFactory({[{}] * self.head_bundle_is_empty + self.bundles}, strategy={self.strategy!r}{selectors})"

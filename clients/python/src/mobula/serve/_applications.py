@@ -129,6 +129,8 @@ def _is_settled(state: State, deployment: Deployment, nodes: Mapping[str, Node])
 
 
 def _wanted_node(spec: DeploymentSpec) -> str:
+    if selectors := spec.config.placement_group_bundle_label_selector:
+        return f"nodes that match {selectors} and have {dict(spec.demand())} free"
     limit = spec.config.max_replicas_per_node
     return f"a node with {dict(spec.demand())} free" + (f" and fewer than {limit} of its replicas" if limit else "")
 

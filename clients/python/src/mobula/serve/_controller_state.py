@@ -22,7 +22,10 @@ from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions
 from mobula.serve.exceptions import RayServeException
 from mobula.serve.schema import ApplicationStatus
 
-FORMAT = 1
+FORMAT = 2
+"""The newest format. It adds `_SELECTORS`. A state that has none is written in format 1, so that older versions can still read it."""
+
+_SELECTORS = "placement_group_bundle_label_selector"
 
 
 def _volatile(default: Any) -> Any:
@@ -119,10 +122,14 @@ class State:
         of_groups = {replica.launcher for replica in self.replicas.values() if replica.launcher}
         return {spec.launcher for spec in specs} | {d.launcher for d in self.deployments.values()} | of_groups
 
+    def deployment_specs(self) -> list[DeploymentSpec]:
+        """Returns the specs of all versions of all deployments."""
+        specs = [deployment for app in self.apps.values() for spec in app.specs() for deployment in spec.deployments]
+        return [*specs, *(d.spec for d in self.deployments.values())]
+
     def stored_values(self) -> set[StoredValue]:
         """Returns the values that are in use."""
-        specs = [deployment for app in self.apps.values() for spec in app.specs() for deployment in spec.deployments]
-        return {value for spec in (*specs, *(d.spec for d in self.deployments.values())) for value in spec.stored_values()}
+        return {value for spec in self.deployment_specs() for value in spec.stored_values()}
 
 
 def _fields(value: Any) -> Any:
@@ -131,7 +138,7 @@ def _fields(value: Any) -> Any:
     if isinstance(value, StoredValue):
         return {"id": value.id, "pieces": value.pieces, "digest": value.digest}
     kind: type = type(value)
-    return {name: getattr(value, name) for name in _stored_fields(kind)}
+    return {name: getattr(value, name) for name in _stored_fields(kind) if name != _SELECTORS or getattr(value, name)}
 
 
 @functools.cache
@@ -151,7 +158,8 @@ def snapshot(state: State) -> list[object]:
 
 def encode(state: State) -> bytes:
     """Returns the stored form of a state."""
-    return zlib.compress(json.dumps({"format": FORMAT, "state": state}, default=_fields).encode(), 1)
+    selects = any(spec.config.placement_group_bundle_label_selector for spec in state.deployment_specs())
+    return zlib.compress(json.dumps({"format": FORMAT if selects else 1, "state": state}, default=_fields).encode(), 1)
 
 
 def decode(data: bytes) -> State:

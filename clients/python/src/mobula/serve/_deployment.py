@@ -34,6 +34,7 @@ class Options(TypedDict, total=False):
     ray_actor_options: Mapping[str, object] | None
     placement_group_bundles: Sequence[Mapping[str, float]] | None
     placement_group_strategy: str | None
+    placement_group_bundle_label_selector: list[dict[str, str]] | None
     max_replicas_per_node: int | None
     user_config: object
     max_ongoing_requests: int | None
@@ -234,5 +235,7 @@ def _version(config: DeploymentConfig, code_version: str) -> str:
     """Returns a digest of all that a running replica cannot change. Code without a version is taken to be new."""
     if config.version is None and not code_version:
         return secrets.token_hex(8)
+    placement: tuple[object, ...]
     placement = (config.ray_actor_options, config.placement_group_bundles, config.placement_group_strategy, config.max_replicas_per_node)
+    placement += tuple(sorted(selector.items()) for selector in config.placement_group_bundle_label_selector or ())
     return hashlib.sha256(repr((config.version, code_version or mobula.get_runtime_context().get_job_id(), placement)).encode()).hexdigest()[:16]

@@ -56,7 +56,6 @@ _LACKING = {
         "deployment_actors": "create named actors in the constructor",
         "gang_scheduling_config": "replicas are scheduled one by one",
         "max_surge_percent": "an update starts a fifth of the replicas at a time",
-        "placement_group_bundle_label_selector": "ask for a custom resource in the bundles",
         "request_router_config": "a request goes to the least busy replica",
         "rolling_update_percentage": "an update replaces a fifth of the replicas at a time",
     },

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from mobula._calls.labels import matches
 from mobula.serve._context import ReplicaRank
 from mobula.serve._controller_state import Phase, Replica
 from mobula.serve._specs import DeploymentSpec, Settings
@@ -42,15 +43,6 @@ def _fits_devices(gpus: Iterable[float], devices: float) -> bool:
     return True
 
 
-def _matches(selector: Mapping[str, str | None], labels: Mapping[str, str]) -> bool:
-    for label, condition in selector.items():
-        wanted = (condition or "").removeprefix("!")
-        values = [value.strip() for value in wanted[3:-1].split(",")] if wanted.startswith("in(") else [wanted]
-        if (labels.get(label) in values) == (condition or "").startswith("!"):
-            return False
-    return True
-
-
 def _eligible(spec: DeploymentSpec, nodes: Iterable[Node]) -> list[Node]:
     """Returns the nodes that could run a replica if they were empty. A fallback selector applies only if the earlier selectors match no node."""
     options, demand = spec.config.ray_actor_options, spec.demand()
@@ -58,7 +50,7 @@ def _eligible(spec: DeploymentSpec, nodes: Iterable[Node]) -> list[Node]:
     if kind := options.get("accelerator_type"):
         nodes = [node for node in nodes if f"accelerator_type:{kind}" in node.total or node.labels.get("ray.io/accelerator-type") == kind]
     for choice in (options, *(options.get("fallback_strategy") or ())):
-        if found := [node for node in nodes if _matches(choice.get("label_selector") or {}, node.labels)]:
+        if found := [node for node in nodes if matches(choice.get("label_selector") or {}, node.labels)]:
             return found
     return []
 

@@ -95,7 +95,12 @@ class ServeLauncher:
     async def create_group(self, spec: DeploymentSpec, replica_id: str) -> None:
         """Creates a replica's placement group, which has the name of its actor."""
         bundles = [dict(bundle) for bundle in spec.config.placement_group_bundles or ()]
-        placement_group(bundles, spec.config.placement_group_strategy, name=_actors.REPLICA + replica_id, lifetime="detached")
+        selectors = spec.config.placement_group_bundle_label_selector or []
+        if len(selectors) == 1:
+            selectors = selectors * len(bundles)
+        placement_group(
+            bundles, spec.config.placement_group_strategy, name=_actors.REPLICA + replica_id, lifetime="detached", bundle_label_selector=selectors
+        )
 
     async def node_of_group(self, replica_id: str) -> str:
         """Returns the node with the first bundle of a replica's placement group. Returns "" if the group still lacks resources after a moment."""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from mobula._calls.labels import check_selectors
 from mobula._calls.options import check_actor
 
 if TYPE_CHECKING:
@@ -189,6 +190,7 @@ class DeploymentConfig:
     ray_actor_options: Mapping[str, Any] = field(default_factory=dict)
     placement_group_bundles: Sequence[Mapping[str, float]] | None = None
     placement_group_strategy: str = "PACK"
+    placement_group_bundle_label_selector: list[dict[str, str]] | None = None
     max_replicas_per_node: int | None = None
     user_config: object = None
     max_ongoing_requests: int = 5
@@ -204,6 +206,10 @@ class DeploymentConfig:
         check_numbers(self, "num_replicas max_ongoing_requests max_constructor_retry_count max_replicas_per_node", least=1, whole=True)
         if self.max_replicas_per_node is not None and self.placement_group_bundles:
             raise ValueError("give max_replicas_per_node or placement_group_bundles, not both")
+        if selectors := self.placement_group_bundle_label_selector:
+            if not self.placement_group_bundles:
+                raise ValueError("placement_group_bundle_label_selector needs placement_group_bundles")
+            check_selectors("placement_group_bundle_label_selector", selectors, 1 if len(selectors) == 1 else len(self.placement_group_bundles))
         if self.max_queued_requests != -1:
             check_numbers(self, "max_queued_requests", least=1, whole=True)
         check_numbers(self, "graceful_shutdown_wait_loop_s graceful_shutdown_timeout_s", least=0)

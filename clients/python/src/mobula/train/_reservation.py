@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 import mobula
+from mobula._calls.labels import matches
 from mobula._calls.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
 from mobula._program.cluster import available_resources_per_node, total_resources_per_node
 from mobula._program.context import ACCELERATORS
@@ -36,6 +37,7 @@ class Demand:
     most: int
     each: Mapping[str, float]
     strategy: str
+    selectors: tuple[dict[str, str], ...] = ()  # one for each worker, or none
 
     @classmethod
     def of(cls, scaling: ScalingConfig) -> Demand:
@@ -48,7 +50,8 @@ class Demand:
             raise ValueError(f"resources_per_worker cannot be negative: {scaling.resources_per_worker}")
         if scaling.use_gpu != ("GPU" in each):
             raise ValueError(f"use_gpu={scaling.use_gpu} contradicts resources_per_worker={scaling.resources_per_worker}")
-        return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy)
+        selectors = tuple(scaling._selectors()) if scaling.label_selector else ()
+        return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy, selectors)
 
     def _fit(self, nodes: Iterable[Mapping[str, float]]) -> int:
         counts = [min(_times(name, node.get(name, 0), amount) for name, amount in self.each.items()) for node in nodes]
@@ -56,13 +59,26 @@ class Demand:
             return max(counts, default=0)
         return sum(map(bool, counts)) if self.strategy == "STRICT_SPREAD" else sum(counts)
 
+    def _room(self, nodes: Mapping[str, Mapping[str, float]], running: int = 0) -> int:
+        """Returns how many workers after the running ones fit into the resources of the nodes. It may be too high if different selectors overlap."""
+        most = self._fit(nodes.values())
+        labels = {node["NodeID"]: node["Labels"] for node in mobula.nodes()} if self.selectors else {}
+        left: dict[frozenset[tuple[str, str]], int] = {}
+        for count, selector in enumerate(self.selectors[running : running + most]):
+            if (key := frozenset(selector.items())) not in left:
+                left[key] = self._fit(resources for node, resources in nodes.items() if matches(selector, labels.get(node, {})))
+            if not left[key]:
+                return count
+            left[key] -= 1
+        return most
+
     def capacity(self) -> int:
         """Returns how many workers the nodes could hold if they did nothing else."""
-        return self._fit(total_resources_per_node().values())
+        return self._room(total_resources_per_node())
 
     def size_beside(self, running: int) -> int:
         """Returns the size that a group should have now, if so many of its workers hold their resources already."""
-        return max(self.least, min(self.most, self.capacity(), running + self._fit(available_resources_per_node().values())))
+        return max(self.least, min(self.most, self.capacity(), running + self._room(available_resources_per_node(), running)))
 
     def check(self) -> None:
         """Raises TrainingFailedError if the nodes could never hold the workers."""
@@ -75,6 +91,8 @@ class Demand:
 
     def _workers(self) -> str:
         placed = f" ({self.strategy})" if self.strategy.startswith("STRICT") else ""
+        if self.selectors:
+            placed += " on nodes that match its label_selector"
         return f"{self._amounts(self.each)} for each of {self.least} workers{placed}"
 
     @contextlib.contextmanager
@@ -82,7 +100,7 @@ class Demand:
         """Holds resources for so many workers; if they are not free, for as many as there is room for within the bounds."""
         deadline = _deadline.Deadline(_deadline.START, quiet_s=5)
         while True:
-            group = placement_group([dict(self.each)] * size, self.strategy)
+            group = placement_group([dict(self.each)] * size, self.strategy, bundle_label_selector=list(self.selectors[:size]))
             try:
                 while size == group.bundle_count:
                     if _is_placed(group):

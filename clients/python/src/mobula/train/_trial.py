@@ -70,7 +70,8 @@ def trainable(trainer: DataParallelTrainer) -> Callable[[Metrics], object]:
         if demand.least != demand.most:
             raise ValueError("the resources of a trial are fixed, so num_workers cannot be a range: call fit() in a function that Tune runs")
         own = dict(variant.scaling_config.trainer_resources or {})
-        return PlacementGroupFactory([own, *[demand.each] * demand.most], demand.strategy)
+        selectors = [{}, *demand.selectors] if demand.selectors else None
+        return PlacementGroupFactory([own, *[demand.each] * demand.most], demand.strategy, bundle_label_selector=selectors)
 
     def train(config: Metrics) -> None:
         variant, group = _variant(trainer, config), get_current_placement_group()

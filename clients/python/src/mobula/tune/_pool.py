@@ -115,8 +115,10 @@ class Pool:
         options.update({option: own.pop(name) for name, option in (("GPU", "num_gpus"), ("memory", "memory")) if name in own})
         group = None
         if len(resources.bundles) + resources.head_bundle_is_empty > 1:
-            group = placement_group(resources.bundles, resources.strategy)
+            group = placement_group(resources.bundles, resources.strategy, bundle_label_selector=resources.bundle_label_selector)
             options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(group, 0, placement_group_capture_child_tasks=True)
+        elif resources.bundle_label_selector:
+            options["label_selector"] = resources.bundle_label_selector[0]
         try:
             host = _host_class().options(resources=own, runtime_env=self._runtime_env, **options).remote(self._name)
         except BaseException:

@@ -222,6 +222,13 @@ def test_the_state_of_commit_70f1692_keeps_every_field():
     assert json.loads(zlib.decompress(encode(state))) == json.loads(sample)
 
 
+def test_a_state_with_bundle_selectors_has_the_second_format():
+    sample = SAMPLE.with_name("stored_state_2.json").read_bytes()
+    state = decode(zlib.compress(sample))
+    assert state.deployments["shop/Shop"].spec.config.placement_group_bundle_label_selector == [{"zone": "a"}]
+    assert json.loads(zlib.decompress(encode(state))) == json.loads(sample)
+
+
 def test_the_first_format_of_stored_values_is_read():
     header = "02" + "00000000" + "00000001" + "0000000000000019"
     assert _store.decode_value(bytes.fromhex(header + "8005950e000000000000007d948c057072696365944b02732e")) == {"price": 2}

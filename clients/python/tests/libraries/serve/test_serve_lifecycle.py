@@ -13,6 +13,7 @@ from support.eventually import eventually
 
 import mobula
 from mobula import serve
+from mobula._session.ask import ask
 from mobula.serve.exceptions import DeployError
 from mobula.util import state
 
@@ -167,6 +168,16 @@ def test_replicas_follow_the_load_from_none_and_back(url, way):
             events.set.remote("go")
     assert [answer.result() for answer in answers] == ["done"] * 4
     eventually(lambda: replicas("Held") == {})
+
+
+def test_one_label_selector_applies_to_all_bundles_of_a_replica(url):
+    @serve.deployment(placement_group_bundles=[{"CPU": 1}] * 2, placement_group_bundle_label_selector=[{"zone": "!a"}])
+    def selectors():
+        group = mobula.util.get_current_placement_group()
+        (info,) = ask(list_placement_groups={"placement_group_id": group.id.binary()}).placement_groups
+        return [dict(bundle.label_selector) for bundle in info.bundles]
+
+    assert serve.run(selectors.bind()).remote().result() == [{"zone": "!a"}] * 2
 
 
 def test_a_replica_has_its_placement_group_environment_and_log(url, tmp_path):

@@ -20,6 +20,7 @@ plain = serve.deployment(lambda: None)
         (lambda: plain.options(num_replicas=2, autoscaling_config={}), "not both"),
         (lambda: plain.options(autoscaling_config={"min_replicas": 2}), "max_replicas must be at least 2"),
         (lambda: plain.options(health_check_period_s=float("nan")), "finite"),
+        (lambda: plain.options(placement_group_bundle_label_selector=[{"zone": "a"}]), "needs placement_group_bundles"),
         (lambda: plain.options(max_replicas_per_node=0), "max_replicas_per_node must be at least 1"),
         (lambda: plain.options(ray_actor_options={"name": "x"}), "cannot have 'name'"),
         (lambda: plain.options(ray_actor_options={"num_cpus": -1}), "num_cpus"),

@@ -5,7 +5,7 @@ import os
 import pytest
 
 import mobula
-from mobula import train
+from mobula import train, tune
 from mobula.cluster_utils import Cluster
 from mobula.ray._common.test_utils import wait_for_condition
 from mobula.ray._private import state
@@ -48,6 +48,29 @@ def test_an_elastic_group_goes_on_without_a_node_that_was_lost(cluster, tmp_path
     assert train.DataParallelTrainer(loop, scaling_config=train.ScalingConfig((2, 8)), run_config=run).fit().metrics["resumed"]
     assert seen[0] in ([(0, 0, 2), (0, 1, 2), (1, 0, 1)], [(0, 0, 1), (1, 0, 2), (1, 1, 2)])
     assert seen[1:] == [[(0, 0, 2), (0, 1, 2)]]
+
+
+def test_workers_run_on_the_nodes_that_they_select(cluster, tmp_path):
+    def loop():
+        return train.get_context().get_world_size(), mobula.get_runtime_context().get_node_id()
+
+    def fit(workers):
+        scaling = train.ScalingConfig(workers, label_selector={"mobula.dev/role": "member"})
+        return train.DataParallelTrainer(loop, scaling_config=scaling, run_config=train.RunConfig(storage_path=tmp_path)).fit()
+
+    with pytest.raises(train.TrainingFailedError, match=r"label_selector.*room for 1"):
+        fit(2)
+    assert fit((1, 3)).return_value == (1, cluster[1].node_id)
+
+
+def test_trials_run_on_the_nodes_that_they_select(cluster, tmp_path):
+    def resources(config):
+        selectors = [{"mobula.dev/role": "member"}, {}][: config["bundles"]]
+        return tune.PlacementGroupFactory([{"CPU": 0.5}] * len(selectors), bundle_label_selector=selectors)
+
+    trial = tune.with_resources(lambda config: {"node": mobula.get_runtime_context().get_node_id()}, resources)
+    results = tune.Tuner(trial, param_space={"bundles": tune.grid_search([1, 2])}, run_config=tune.RunConfig("run", tmp_path)).fit()
+    assert [result.metrics["node"] for result in results] == [cluster[1].node_id] * 2
 
 
 def test_torch_connects_workers_of_two_nodes(cluster, tmp_path):
