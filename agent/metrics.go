@@ -11,7 +11,7 @@ import (
 // metricsName is the directory in which programs publish their metrics while metrics are served.
 const metricsName = "metrics"
 
-// openMetrics serves metrics if a port is configured.
+// openMetrics serves metrics if a port is configured. It runs before the state is served, because programs cache the port of each node.
 func (a *Agent) openMetrics(state *stateapi.Server) error {
 	dir := filepath.Join(a.cfg.Dir, metricsName)
 	switch {
@@ -22,5 +22,8 @@ func (a *Agent) openMetrics(state *stateapi.Server) error {
 	}
 	var err error
 	a.metrics, err = a.cfg.Metrics(*a.cfg.MetricsPort, dir, state, a.log)
+	if server, ok := a.metrics.(interface{ Port() int }); ok {
+		state.SetMetricsPort(server.Port())
+	}
 	return err
 }

@@ -70,7 +70,7 @@ func (r *Registration) SetAddresses(own, servers []string) error {
 	if r.path == "" {
 		return nil
 	}
-	return write(r.path, r.entry)
+	return errors.Join(write(r.path, r.entry), writeClusterAddress(r.entry.Dir, servers))
 }
 
 // Publish enters the node, which must accept drivers already. It also removes the entries of nodes that were killed.
@@ -102,9 +102,9 @@ func (r *Registration) Publish(ctx context.Context) error {
 		for _, path := range stale {
 			_ = os.Remove(path) // Another node may have removed it.
 		}
-		return nil
+		return writeClusterAddress(r.entry.Dir, r.entry.Servers)
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, writeClusterAddress(r.entry.Dir, nil))...)
 }
 
 // Close removes the entry. It is idempotent.
@@ -115,7 +115,8 @@ func (r *Registration) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.path != "" {
-		_ = os.Remove(r.path) // An entry that stays is recognised as stale.
+		_ = os.Remove(r.path)                     // An entry that stays is recognised as stale.
+		_ = writeClusterAddress(r.entry.Dir, nil) // The next node in the directory replaces a file that stays.
 		r.path = ""
 	}
 }
@@ -188,7 +189,11 @@ func write(path string, e entry) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(path+".new", append(text, '\n'), 0o600); err != nil {
+	return replaceFile(path, append(text, '\n'))
+}
+
+func replaceFile(path string, content []byte) error {
+	if err := os.WriteFile(path+".new", content, 0o600); err != nil {
 		return err
 	}
 	return os.Rename(path+".new", path)

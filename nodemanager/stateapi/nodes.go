@@ -12,6 +12,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/listlimit"
 )
 
 // clockSamples is how often a peer's clock is read. The sample with the shortest round trip is the most accurate.
@@ -28,6 +29,7 @@ func (s *Server) ListNodes(ctx context.Context, r *mobulav1.ListNodesRequest) (*
 		return nil, err
 	}
 	self := n.Source.NodeInfo()
+	s.addSettings(self)
 	self.Record.Address = n.Address // the other rows also have the address for peers
 	list.add(-self.GetRecord().GetRegisteredUnixNs(), n.ID[:], self)
 	loads, err := n.loads(ctx)
@@ -50,6 +52,13 @@ func (s *Server) ListNodes(ctx context.Context, r *mobulav1.ListNodesRequest) (*
 		resp.Coverage = n.completeNodes(ctx, resp.GetNodes(), !r.GetWithoutClocks())
 	}
 	return resp, err
+}
+
+// addSettings adds the settings of this process to the node's own row.
+func (s *Server) addSettings(row *mobulav1.NodeInfo) {
+	if row != nil {
+		row.MetricsPort, row.ListingLimit = s.metricsPort, listlimit.FromEnvironment()
+	}
 }
 
 // loads asks the control plane for the load in each node's last heartbeat. A node that is not in a cluster sends no heartbeats.
@@ -121,6 +130,7 @@ func (n *Node) completeNodes(ctx context.Context, rows []*mobulav1.NodeInfo, clo
 		own := cmp.Or(resp.GetNode(), new(mobulav1.NodeInfo))
 		row.Resources, row.Store, row.Queued = own.Resources, own.Store, own.Queued
 		row.Busy, row.Drivers, row.Attempts = own.Busy, own.Drivers, own.Attempts
+		row.MetricsPort, row.ListingLimit = own.MetricsPort, own.ListingLimit
 		if clocks {
 			row.ClockAheadNs, err = p.clockAhead(ctx)
 		}

@@ -100,7 +100,8 @@ type Server struct {
 	cfg  Config
 	node atomic.Pointer[Node] // nil until Attach
 
-	inspector *Inspector
+	inspector   *Inspector
+	metricsPort uint32 // written only before Attach
 }
 
 // New returns a server that answers UNAVAILABLE until Attach is called.
@@ -116,6 +117,9 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	mobulav1.RegisterActivityServiceServer(r, s.Activity())
 	mobulav1.RegisterInspectServiceServer(r, s.inspector)
 }
+
+// SetMetricsPort sets the port that the node's row shows. It must be called before Attach.
+func (s *Server) SetMetricsPort(port int) { s.metricsPort = uint32(port) }
 
 // Attach sets the node whose state is served.
 func (s *Server) Attach(n *Node) { s.node.Store(n) }
@@ -145,6 +149,7 @@ func (s *Server) GetStatus(ctx context.Context, _ *mobulav1.GetStatusRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	s.addSettings(resp.GetNode())
 	resp.ResidentBytes, resp.ControlDir = residentBytes(), s.cfg.ControlDir
 	return resp, nil
 }

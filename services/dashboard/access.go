@@ -22,6 +22,8 @@ var ErrNotServed = errors.New("the node serves no dashboard")
 type Access struct {
 	// URL is the dashboard's address, without a final slash.
 	URL string `json:"url"`
+	// AllAddresses says that the dashboard also listens on the other addresses of its machine.
+	AllAddresses bool `json:"allAddresses,omitempty"`
 	// Token lets a script read and write, and ReadToken lets it only read. They are valid until the dashboard stops.
 	Token     string `json:"token"`
 	ReadToken string `json:"readToken"`

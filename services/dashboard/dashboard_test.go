@@ -271,7 +271,7 @@ func TestATakenPortIsReplaced(t *testing.T) {
 func TestListeningForOtherMachinesIsPointedOut(t *testing.T) {
 	t.Parallel()
 	access := newAccess("0.0.0.0", 80, &net.TCPAddr{IP: net.IPv6unspecified, Port: 80}, false)
-	if access.URL != "http://127.0.0.1:80" || len(access.Notes) != 1 || !strings.Contains(access.Notes[0], "not encrypted") {
+	if access.URL != "http://127.0.0.1:80" || !access.AllAddresses || len(access.Notes) != 1 || !strings.Contains(access.Notes[0], "not encrypted") {
 		t.Errorf("got %s and %q", access.URL, access.Notes)
 	}
 }

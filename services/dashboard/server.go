@@ -123,6 +123,7 @@ func newAccess(host string, port int, at *net.TCPAddr, encrypted bool) Access {
 		scheme = "https://"
 	}
 	a := Access{URL: scheme + net.JoinHostPort(host, strconv.Itoa(at.Port)), Token: login.NewToken(), ReadToken: login.NewToken()}
+	a.AllAddresses = at.IP.IsUnspecified()
 	if port != 0 && port != at.Port {
 		a.Notes = append(a.Notes, fmt.Sprintf("Port %d is taken, so the dashboard uses port %d.", port, at.Port))
 	}

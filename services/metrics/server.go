@@ -55,6 +55,7 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	http     http.Server
+	port     int
 	loopback bool // whether only clients of this machine can connect
 	running  sync.WaitGroup
 	stop     chan struct{}
@@ -79,6 +80,9 @@ func ServeAt(host string) func(port int, dir string, node mobulav1.NodeServiceSe
 	}
 }
 
+// Port returns the port on which the server listens. The agent puts it into the node table.
+func (s *Server) Port() int { return s.port }
+
 // Open serves metrics until Close.
 func Open(cfg Config) (*Server, error) {
 	if err := errors.Join(os.RemoveAll(cfg.Dir), os.Mkdir(cfg.Dir, 0o700)); err != nil {
@@ -90,7 +94,7 @@ func Open(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, stop: make(chan struct{}), programs: newPrograms(cfg.Dir, cfg.Logger), machine: newMachineMeter(machine.This(), time.Now())}
 	if at, ok := listener.Addr().(*net.TCPAddr); ok {
-		s.loopback = at.IP.IsLoopback()
+		s.port, s.loopback = at.Port, at.IP.IsLoopback()
 	}
 	s.http = http.Server{Handler: s, ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: 2 * gatherTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 	_, port, _ := net.SplitHostPort(listener.Addr().String())

@@ -13,7 +13,7 @@ import (
 const (
 	// DefaultLimit is the number of rows in an answer, unless the request has a limit.
 	DefaultLimit = 100
-	// LimitMax is the highest limit.
+	// LimitMax is the most rows that one call to a node may ask for.
 	LimitMax = 10_000
 	// defaultTimeout limits the time for a request without a timeout. timeoutMax leaves time to send the answer.
 	defaultTimeout, timeoutMax = 30 * time.Second, 100 * time.Second

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strconv"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
+	"github.com/mobula-dev/mobula/internal/listlimit"
 	"github.com/mobula-dev/mobula/internal/timeline"
 )
 
@@ -78,11 +80,27 @@ func (s *state) scan(p *parameters, l *listing, scan func(context.Context, *list
 	}
 }
 
+// highestLimit returns the highest limit that the variables of this process or of any node allow. It asks the nodes only if the request needs it.
+func (s *state) highestLimit(ctx context.Context, p *parameters) int {
+	highest := int(listlimit.FromEnvironment())
+	if wanted, err := strconv.Atoi(p.Get("limit")); err != nil || wanted <= highest {
+		return highest
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.timeout())
+	defer cancel()
+	// If the call fails, the limit of this process applies.
+	found, _ := s.node.ListNodes(ctx, &mobulav1.ListNodesRequest{Limit: LimitMax, Scope: cluster, WithoutClocks: true})
+	for _, node := range found.GetNodes() {
+		highest = max(highest, int(node.GetListingLimit()))
+	}
+	return highest
+}
+
 func (s *state) list(r *http.Request, resource *Resource) (Answer[[]Row], error) {
 	p := &parameters{Values: r.URL.Query()}
-	limit, columns, hide := p.integer("limit", DefaultLimit, 1, LimitMax), resource.Columns(p.boolean("detail")), hidesEnvVars(r)
+	limit, columns, hide := p.integer("limit", DefaultLimit, 1, s.highestLimit(r.Context(), p)), resource.Columns(p.boolean("detail")), hidesEnvVars(r)
 	rows := []Row{}
-	l := &listing{state: s, request: r, filters: p.filters(resource), wanted: scanMax, visit: func(full Row) {
+	l := &listing{state: s, request: r, filters: p.filters(resource), wanted: max(scanMax, limit), visit: func(full Row) {
 		if len(rows) == limit {
 			return
 		}

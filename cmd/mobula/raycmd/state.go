@@ -112,7 +112,7 @@ func newList() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&c.format, "format", "default", "table, json or yaml; the default is a table, or yaml with --detail")
 	f.StringArrayVarP(&c.filters, "filter", "f", nil, "keep the rows with `key=value` or key!=value; may be repeated")
-	f.IntVar(&c.options.Limit, "limit", rayapi.DefaultLimit, "maximum number of rows, up to 10000")
+	f.IntVar(&c.options.Limit, "limit", rayapi.DefaultLimit, "maximum number of rows, up to 10000 or $RAY_MAX_LIMIT_FROM_API_SERVER")
 	f.BoolVar(&c.options.Detail, "detail", false, "show all columns")
 	return cmd
 }

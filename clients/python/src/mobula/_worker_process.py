@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import mobula._session.store  # noqa: F401  # The signal handler needs it, and must not import: it may have interrupted the same import.
 from mobula._session import takeover
+from mobula._session.address import cluster_address
 from mobula._session.process import process, raise_file_limit
 from mobula._worker import children, stacks, stdio
 from mobula._worker.worker import Worker, leave
@@ -135,7 +136,8 @@ def main(role: takeover.Role) -> NoReturn:
         raise AssertionError("fail returned") from e
     worker = Worker(s, role.worker, role.settings)
     process.session, process.worker = s, worker
-    process.info.update({"address": s.address, "gcs_address": s.address, "node_id": s.node_id.hex(), "namespace": s.namespace})
+    address = cluster_address(s.address)
+    process.info.update({"address": address, "gcs_address": address, "node_id": s.node_id.hex(), "namespace": s.namespace})
     _handle_signals(worker)
     stacks.serve(worker)
     if any(name.startswith("OTEL_") or name == "MOBULA_TRACING_HOOK" for name in os.environ):

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/services/jobs/internal/archive"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
@@ -90,7 +91,8 @@ func (s *supervisor) variables(envVars map[string]string) map[string]string {
 			delete(base, name)
 		}
 	}
-	base["MOBULA_ADDRESS"], base["RAY_ADDRESS"], base["PYTHONUNBUFFERED"], base[envDir] = s.nodeDir, s.nodeDir, "1", s.root
+	base["MOBULA_ADDRESS"], base["PYTHONUNBUFFERED"], base[envDir] = s.nodeDir, "1", s.root
+	base["RAY_ADDRESS"] = cmp.Or(registry.ClusterAddress(s.nodeDir), s.nodeDir) // Frameworks pass this variable to other nodes.
 	if url := s.spec.Port.urlHere(); url != "" {
 		base["RAY_API_SERVER_ADDRESS"] = url
 	}

@@ -43,28 +43,48 @@ def available_resources() -> dict[str, float]:
     return _sum(_resources_of(n, "free") for n in _list_nodes(current=True) if _takes_work(n))
 
 
-_store_capacities: dict[tuple[bytes, int], int] = {}
-"""The capacities of the object stores of the live nodes, by node id and epoch. They never change, so each node is asked only once."""
+_settings: dict[tuple[bytes, int], tuple[int, int, int]] = {}
+"""The store capacity, metrics port and listing limit of each live node, by node id and epoch. They never change, so each node is asked only once."""
 
 
 def _list_nodes(*, current: bool = False) -> Sequence[state_pb2.NodeInfo]:
-    """Lists the nodes with the capacities of their stores. With ``current``, each node reports what it has free now."""
+    """Lists the nodes with their settings. With ``current``, each node reports what it has free now."""
     from mobula._gen import state_pb2
 
-    global _store_capacities
-    scope = state_pb2.SCOPE_CLUSTER if current else None
-    found: Sequence[state_pb2.NodeInfo] = ask_state("ListNodes", state_pb2.ListNodesRequest(scope=scope, without_clocks=True)).nodes
-    known, capacities = _store_capacities, {}
+    global _settings
+    found = _all_pages(state_pb2.ListNodesRequest(limit=10_000, scope=state_pb2.SCOPE_CLUSTER if current else None, without_clocks=True))
+    known, settings = _settings, {}
     for n in filter(_is_alive, found):
         key = (n.record.ref.node_id, n.record.ref.epoch)
         if n.HasField("store"):
-            capacities[key] = n.store.capacity_bytes
+            settings[key] = n.store.capacity_bytes, n.metrics_port, n.listing_limit
         elif key in known:
-            capacities[key] = n.store.capacity_bytes = n.store.object_bytes = known[key]
+            n.store.capacity_bytes, n.metrics_port, n.listing_limit = settings[key] = known[key]
+            n.store.object_bytes = n.store.capacity_bytes
         elif not current:
             return _list_nodes(current=True)
-    _store_capacities = capacities
+    _settings = settings
     return found
+
+
+def _all_pages(request: state_pb2.ListNodesRequest) -> list[state_pb2.NodeInfo]:
+    found: list[state_pb2.NodeInfo] = []
+    while True:
+        page = ask_state("ListNodes", request)
+        found += page.nodes
+        if not page.next_page_token:
+            return found
+        request.page_token = page.next_page_token
+
+
+def listing_limit() -> int:
+    """Returns the highest limit of a listing that the environment of any node allows."""
+    return max(n.listing_limit for n in _list_nodes())
+
+
+def head_address() -> str:
+    """Returns the ``host:port`` of a live server. This program's node must be in a cluster."""
+    return min((n.record.address for n in _list_nodes() if _is_alive(n) and is_head(n)), default=session().network_address)
 
 
 def _is_alive(node: state_pb2.NodeInfo) -> bool:
@@ -115,7 +135,7 @@ class Addresses:
         from mobula._gen import state_pb2
 
         if node_id and node_id not in self._known:
-            found = ask_state("ListNodes", state_pb2.ListNodesRequest(limit=10_000)).nodes
+            found = _all_pages(state_pb2.ListNodesRequest(limit=10_000))
             self._known = {n.record.ref.node_id: address_of(n)[0] for n in found} | self._known
         return self._known.get(node_id) or self._known[session().node_id]
 
@@ -156,7 +176,7 @@ def nodes() -> list[dict[str, Any]]:
                 "ObjectManagerPort": 0,
                 "ObjectStoreSocketName": "",
                 "RayletSocketName": r.address,
-                "MetricsExportPort": metrics_port(address) if alive and here else 0,
+                "MetricsExportPort": n.metrics_port or (metrics_port(address) if alive and here else 0),  # Older nodes report no port.
                 "MetricsAgentPort": 0,
                 "DashboardAgentListenPort": 0,
                 "RuntimeEnvAgentPort": 0,

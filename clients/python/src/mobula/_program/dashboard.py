@@ -8,6 +8,8 @@ import shlex
 import sys
 from typing import Any
 
+from mobula._session.address import advertised_host
+
 _DEFAULT_PORT = 8265
 _PORT_MAX = 65535
 
@@ -40,8 +42,15 @@ def _access(directory: str) -> dict[str, Any]:
 
 
 def address(directory: str) -> str:
-    """Returns the "host:port" of the dashboard of the node in a directory, or "" if the node serves none."""
-    return str(_access(directory).get("url", "")).removeprefix("http://")
+    """Returns the "host:port" of the dashboard of the node in a directory, or "" if the node serves none.
+
+    If the dashboard listens on all addresses, the host is the one that the node advertises to its cluster.
+    """
+    access, host = _access(directory), advertised_host()
+    url = str(access.get("url", ""))
+    if host and access.get("allAddresses"):
+        url = url.replace("127.0.0.1", f"[{host}]" if ":" in host else host)
+    return url.removeprefix("http://")
 
 
 def remote_address(gateway: str, url: str) -> str:

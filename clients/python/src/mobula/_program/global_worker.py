@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import os
 from types import SimpleNamespace
 from typing import Any
 
 from mobula import exceptions
 from mobula._program.context import get_runtime_context
 from mobula._program.init import is_initialized
-from mobula._session.address import get_node_ip_address
-from mobula._session.process import process
+from mobula._session.address import get_node_ip_address, node_directory
+from mobula._session.process import process, session
 
 SCRIPT_MODE = 0
 WORKER_MODE = 1
@@ -56,7 +55,7 @@ class Node:
 
     def get_session_dir_path(self) -> str:
         """Returns the directory of the node."""
-        return str(process.info.get("session_dir") or os.path.dirname(self.address.removeprefix("unix:")))
+        return str(process.info.get("session_dir") or node_directory(session().address))
 
     def get_temp_dir_path(self) -> str:
         """Returns the directory for temporary files."""

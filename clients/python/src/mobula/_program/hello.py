@@ -65,7 +65,10 @@ def _is_ordinary(name: str, value: str) -> bool:
     return True
 
 
-_SETTINGS = ("MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES")
+_SETTINGS = (
+    "MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES",
+    "RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE",
+)  # fmt: skip
 """The variables that the workers of every driver get."""
 _PASSED_ON = ("MOBULA_CACHE_DIR", "VIRTUAL_ENV")
 """The variables that workers also get from a driver on their node's machine."""

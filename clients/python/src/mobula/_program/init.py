@@ -372,6 +372,7 @@ def _start(settings: dict[str, object]) -> tuple[socket.socket, NodeProcess]:
 def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) -> None:
     """Sets up tracing and process.info for a new session, and runs the hooks that wait for a session."""
     from mobula._program import cluster, dashboard
+    from mobula._session.address import cluster_address
 
     exit_status.watch_main_module()
     if "opentelemetry.trace" in sys.modules or any(name.startswith("OTEL_") for name in os.environ):
@@ -381,9 +382,10 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
         if process.tracer is not None:
             process.tracer.set_process(s.node_id, s.job_id)
     session_dir = directory if directory and not s.gateway else os.path.dirname(s.address.removeprefix("unix:"))
+    address = cluster_address(directory or s.address)
     process.info = {
-        "address": directory or s.address,
-        "gcs_address": directory or s.address,
+        "address": address,
+        "gcs_address": address,
         "node_ip_address": cluster.own_address(),
         "node_id": s.node_id.hex(),
         "namespace": s.namespace,

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from mobula._gen import state_pb2
+from mobula._program.cluster import listing_limit
+from mobula._program.context import get_runtime_context
+from mobula._session.address import cluster_address
 from mobula._session.ask import ask_state
+from mobula._session.process import process
 from mobula._session.shared_types import GetTimeout
 
 if TYPE_CHECKING:
@@ -18,8 +23,10 @@ Filter = tuple[str, str, Any]
 
 LIMIT = 100
 LIMIT_MAX = 10_000
+"""The most rows in one page, and the highest limit unless a variable raises it."""
 SCAN_MAX = 100_000
-"""The most rows to which filters are applied."""
+"""The most rows to which filters are applied, unless the limit is higher."""
+_LIMIT_VARIABLES = ("RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE")
 
 
 class StateApiException(Exception):
@@ -34,6 +41,12 @@ def call(method: str, request: Any, timeout: float) -> Any:
         raise StateApiException(f"the node did not answer {method} within {timeout:g} s") from None
 
 
+def highest_limit() -> int:
+    """Returns the highest limit that the variables of this process or of any node allow. internal/listlimit reads them in a node."""
+    own = [int(text) for name in _LIMIT_VARIABLES if (text := os.environ.get(name, "")).isdecimal()]
+    return max(LIMIT_MAX, listing_limit(), *own)
+
+
 class Listing:
     """One query for a list, with its filters and its limit."""
 
@@ -41,8 +54,8 @@ class Listing:
         self, address: str | None, filters: Sequence[Filter] | None, limit: int, timeout: float, raise_on_missing_output: bool = True
     ) -> None:
         check_address(address)
-        if not 0 < limit <= LIMIT_MAX:
-            raise ValueError(f"limit must be between 1 and {LIMIT_MAX}, not {limit}")
+        if limit < 1 or (limit > LIMIT_MAX and limit > highest_limit()):
+            raise ValueError(f"limit must be between 1 and {highest_limit()}, not {limit}. {_LIMIT_VARIABLES[0]} raises the maximum.")
         self.filters = list(filters or ())
         self.limit = limit
         self.timeout = timeout
@@ -68,7 +81,7 @@ class Listing:
                 for number, state in names.items():
                     if str(value).upper() == state:
                         setattr(request, name, number)
-        want = SCAN_MAX if self.filters else most or self.limit
+        want = max(SCAN_MAX, self.limit) if self.filters else most or self.limit
         rows: list[Any] = []
         while True:
             request.limit = min(LIMIT_MAX, want - len(rows))
@@ -78,7 +91,7 @@ class Listing:
             if not page.next_page_token or len(rows) >= want:
                 break
             request.page_token = page.next_page_token
-        if self.filters and len(rows) >= SCAN_MAX and page.total > len(rows):
+        if self.filters and len(rows) >= want and page.total > len(rows):
             self._missing(f"the filters were applied to {len(rows)} of {page.total} rows: no more rows can be fetched")
         return rows
 
@@ -112,8 +125,15 @@ def _equal(have: Any, want: Any) -> bool:
 
 def check_address(address: str | None) -> None:
     """Refuses the address of another cluster."""
-    if address not in (None, "auto"):
+    if address is not None and address != "auto" and not _is_own_cluster(address):
         raise ValueError("the state API reads only the cluster to which this program is connected: leave address out")
+
+
+def _is_own_cluster(address: str) -> bool:
+    if process.session is None or not address:
+        return False
+    own = (process.info.get("address"), process.session.address, process.info.get("webui_url"), get_runtime_context().gcs_address)
+    return cluster_address(address).removeprefix("http://") in own
 
 
 def id_bytes(text: Any, size: int) -> bytes | None:

@@ -6,6 +6,8 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
+from mobula._runtime_env.variables import for_any_node
+
 FIELDS = frozenset({
     "config", "conda", "container", "env_vars", "excludes", "image_uri", "java_jars", "nsight", "pip", "py_executable", "py_modules", "uv",
     "worker_process_setup_hook", "working_dir",
@@ -131,7 +133,7 @@ def _env_vars(value: Any) -> dict[str, str] | None:
             raise TypeError(f"runtime_env['env_vars'] must be of type Dict[str, str], but the key {name} is of type {type(name)}")
         if not isinstance(text, str):
             raise TypeError(f"runtime_env['env_vars'] must be of type Dict[str, str], but the value {text} is of type {type(text)}")
-    return dict(value)
+    return for_any_node(value)
 
 
 _INSTALLER_FIELDS: dict[str, dict[str, type]] = {

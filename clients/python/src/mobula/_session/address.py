@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from mobula._session.process import process
 from mobula._wire.frames import interrupts
 
@@ -28,6 +30,28 @@ def default_address() -> str:
 def advertised_host() -> str:
     """Returns the host at which other nodes reach this program's node. It is empty without a session, or if the node is alone."""
     return "" if process.session is None else host_of(process.session.network_address)
+
+
+def node_directory(address: str) -> str:
+    """Returns the directory of a node, given that directory or the address of a socket in it."""
+    path = address.removeprefix("unix:")
+    return path if os.path.isdir(path) else os.path.dirname(path)
+
+
+def cluster_address(address: str) -> str:
+    """Returns an address for ``init`` that is valid on every machine of a cluster, given the path of a node on this machine.
+
+    Any other address is returned unchanged. So is the path of a node whose cluster cannot have other machines. internal/registry writes the file.
+    """
+    if not os.path.exists(address.removeprefix("unix:")):
+        return address
+    try:
+        with open(os.path.join(node_directory(address), "cluster-address"), encoding="utf-8") as file:
+            return file.read() or address
+    except OSError as e:
+        if interrupts(e):
+            raise
+        return address
 
 
 def gateway_host() -> str:

@@ -9,7 +9,7 @@ from typing import Any
 
 from mobula._gen import controlplane_pb2, state_pb2
 from mobula._program.cluster import NODE_NAME, Addresses, address_of, is_head
-from mobula._program.state import LIMIT, LIMIT_MAX, Filter, Listing, R, call, parse_id
+from mobula._program.state import LIMIT, LIMIT_MAX, Filter, Listing, R, call, highest_limit, parse_id
 from mobula.util.state.common import (
     ActorState,
     ClusterEventState,
@@ -362,7 +362,10 @@ def summarize_objects(
 
 def _all(rows: Callable[..., list[R]], address: str | None, timeout: float, strict: bool) -> list[R]:
     """Returns all rows of a list, for a summary."""
-    found = rows(address=address, limit=LIMIT_MAX, timeout=timeout, raise_on_missing_output=strict)
-    if strict and len(found) == LIMIT_MAX:
-        raise StateApiException(f"there are more than {LIMIT_MAX} rows to summarize; raise_on_missing_output=False summarizes the first ones")
+    limit = LIMIT_MAX
+    found = rows(address=address, limit=limit, timeout=timeout, raise_on_missing_output=strict)
+    if len(found) == limit and (limit := highest_limit()) > LIMIT_MAX:
+        found = rows(address=address, limit=limit, timeout=timeout, raise_on_missing_output=strict)
+    if strict and len(found) == limit:
+        raise StateApiException(f"there are more than {limit} rows to summarize; raise_on_missing_output=False summarizes the first ones")
     return found
