@@ -8,11 +8,11 @@
 | ``state`` | cosmos-xenna, NeMo Curator |
 | ``dashboard.modules.metrics.install_and_start_prometheus`` | NeMo Curator |
 | ``util.accelerators.accelerators`` | ray.serve.llm |
+| ``util.collective.collective.get_address_and_port``, in ``mobula.util.collective`` | ray.serve.llm |
 | ``_common.usage.usage_lib.get_hardware_usages_to_report`` | ray.serve.llm |
 | ``experimental.internal_kv.internal_kv_get_gcs_client`` | ray.serve.llm |
-| ``util.collective.collective.get_address_and_port`` | ray.serve.llm |
 
-``_hook`` asks this module for the modules that have no file in the drop-in. The last three names exist only with the bridge, which adds them.
+``_hook`` asks this module for the modules that have no file in the drop-in. The last two names exist only with the bridge, which adds them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ import logging
 import os
 import platform
 import shutil
-import socket
 from collections.abc import Mapping
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
@@ -29,9 +28,7 @@ from types import ModuleType
 from typing import Any
 
 import mobula
-from mobula._session.address import get_node_ip_address
 from mobula.ray import _hook
-from mobula.ray._common.network_utils import find_free_port, is_ipv6
 
 _PROMETHEUS_VERSION = "3.5.0"
 _DOWNLOAD_TIMEOUT_S = 60
@@ -42,12 +39,6 @@ def memory_summary(*args: Any, **kwargs: Any) -> str:
     from mobula.ray._private import internal_api
 
     return internal_api.memory_summary(*args, **kwargs)
-
-
-def get_address_and_port() -> tuple[str, int]:
-    """Returns the address of this node, and a port that is free at the moment."""
-    host = get_node_ip_address()
-    return host, find_free_port(socket.AF_INET6 if is_ipv6(host) else socket.AF_INET)
 
 
 def get_hardware_usages_to_report(gcs_client: object) -> list[str]:

@@ -172,8 +172,9 @@ ray._common.tls_utils.add_port_to_grpc_server(server, "[::]:0")
     monkeypatch.setitem(sys.modules, "grpc", SimpleNamespace(insecure_channel=lambda address, options: address))
     monkeypatch.setattr(loopback, "get_node_ip_address", lambda: "here")
     assert loopback.channel("here:1") == "127.0.0.1:1"
+    method = loopback.channel("there:1").unary_unary("/Service/Method")  # Serve does this for every replica.
     with pytest.raises(ConnectionError, match="loopback only"):
-        loopback.channel("there:1")
+        method(b"request")
 
 
 def test_series_are_step_functions():

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import importlib
-from typing import Any
+from collections.abc import Callable
+from typing import Any, NoReturn
 
 from mobula._session.address import get_node_ip_address
 
@@ -29,9 +30,27 @@ def add_port(server: Any, address: str) -> int:
     return int(server.add_insecure_port(_local(address)))
 
 
+class _RefusingChannel:
+    """Stands for a channel to another machine. Serve opens a channel to every replica, even if it then calls the replica as an actor."""
+
+    def __init__(self, address: str) -> None:
+        self._address = address
+
+    def _refuse(self, *args: object, **kwargs: object) -> NoReturn:
+        raise ConnectionError(f"the replica at {self._address} listens on loopback only: call it as an actor, which is Serve's default, not by gRPC")
+
+    def unary_unary(self, *args: object, **kwargs: object) -> Callable[..., NoReturn]:
+        return self._refuse
+
+    unary_stream = stream_unary = stream_stream = unary_unary
+
+    async def close(self, grace: float | None = None) -> None:
+        """Does nothing, because there is no connection."""
+
+
 def channel(address: str, options: object = None, asynchronous: bool = False) -> Any:
-    """Returns a channel to such a server. Raises ConnectionError for one on another machine."""
+    """Returns a channel to such a server. If the server is on another machine, calls on the channel raise ConnectionError."""
     host, _, port = address.rpartition(":")
     if host not in (HOST, get_node_ip_address()):
-        raise ConnectionError(f"the replica at {address} listens on loopback only: call it as an actor, which is Serve's default, instead of by gRPC")
+        return _RefusingChannel(address)
     return importlib.import_module("grpc.aio" if asynchronous else "grpc").insecure_channel(f"{HOST}:{port}", options=options)

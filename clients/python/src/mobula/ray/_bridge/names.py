@@ -123,7 +123,6 @@ _ADDED: dict[str, Names] = {
     "ray.experimental.internal_kv": {"internal_kv_get_gcs_client": _frameworks.internal_kv_get_gcs_client},
     "ray.experimental.tqdm_ray": {"RAY_TQDM_MAGIC": "__ray_tqdm_magic_token__"},
     "ray.util": {"PublicAPI": _public_api},
-    "ray.util.collective.collective": {"get_address_and_port": _frameworks.get_address_and_port},
     "ray.util.pdb": _NO_DEBUGGER,
     "ray.util.placement_group": {"_valid_resource_shape": _fits, "validate_placement_group": _always(True)},  # it is checked when it is made
     "ray.util.rpdb": _NO_DEBUGGER,
