@@ -152,3 +152,27 @@ def test_the_all_reduce_of_the_doctor_uses_the_adapter(ranks):
             Probe().allreduce("doctor", rank, SIZE)
 
     assert run(ranks, program) == [1] * SIZE
+
+
+def test_bfloat16_on_the_cpu_needs_no_adapter(ranks):
+    def program(torch, rank):
+        data = torch.arange(SIZE * SIZE * 4).reshape(SIZE, SIZE, 4).bfloat16()
+        with mock.patch.object(collective._nccl, "DEVICE_TYPE", "cuda"):
+            collective.init_collective_group(SIZE, rank, "gloo", "bfloat16")
+            collective.allreduce(tensor := data[rank].clone(), "bfloat16")
+            assert tensor.equal(data.sum(0))
+            collective.reduce(tensor := data[rank].clone(), 1, "bfloat16")
+            assert tensor.equal(data.sum(0) if rank == 1 else data[rank])
+            collective.broadcast(tensor := torch.nn.Parameter(data[rank].clone()), 1, "bfloat16")
+            assert tensor.equal(data[1])
+            collective.allgather(list(tensor := data * 0), data[rank], "bfloat16")
+            assert tensor.equal(data)
+            collective.reducescatter(tensor := data[0, 0] * 0, list(data[rank]), "bfloat16")
+            assert tensor.equal(data.sum(0)[rank])
+            collective.send(data[rank], (rank + 1) % SIZE, "bfloat16")
+            collective.recv(tensor := data[0] * 0, (rank - 1) % SIZE, "bfloat16")
+            assert tensor.equal(data[rank - 1])
+            collective.barrier("bfloat16")
+            collective.destroy_collective_group("bfloat16")
+
+    assert run(ranks, program) == [0] * SIZE

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import socket
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import mobula
@@ -98,7 +100,13 @@ def _check_size(world_size: int) -> None:
 
 
 def init_collective_group(
-    world_size: int, rank: int, backend: str | None = None, group_name: str = "default", gloo_timeout: int | None = None, *, encrypt: bool | None = None
+    world_size: int,
+    rank: int,
+    backend: str | None = None,
+    group_name: str = "default",
+    gloo_timeout: int | None = None,
+    *,
+    encrypt: bool | None = None,
 ) -> None:
     """Joins a group as one of its ranks. Every rank must call this function.
 
@@ -216,8 +224,12 @@ def _gpus(group: Group) -> Communicators:
     return _communicators[group.name]
 
 
+def _is_bfloat16(tensor: Any) -> bool:
+    return str(tensor.dtype) == "torch.bfloat16"
+
+
 def _array(tensor: Any) -> Any:
-    """Returns the numpy array that shares a tensor's memory."""
+    """Returns the numpy array that shares a tensor's memory. NumPy has no bfloat16, so such a tensor is copied to float32."""
     import numpy as np
 
     if isinstance(tensor, np.ndarray):
@@ -225,16 +237,19 @@ def _array(tensor: Any) -> Any:
     if type(tensor).__module__.split(".")[0] == "torch":
         if tensor.device.type != "cpu":
             raise ValueError(f"the tensors of one call must all be on a GPU, or all on the CPU, but one is on {tensor.device}")
-        return tensor.detach().numpy()
+        return (tensor.float() if _is_bfloat16(tensor) else tensor).detach().numpy()
     raise ValueError(f"a tensor must be a numpy array or a torch tensor, not a {type(tensor).__name__}")
 
 
-def _target(tensor: Any) -> Any:
-    """Returns the array of a tensor into which a result is written."""
+@contextlib.contextmanager
+def _target(tensor: Any) -> Iterator[Any]:
+    """Yields the array of a tensor into which a result is written."""
     array = _array(tensor)
     if not array.flags.writeable:
         raise ValueError("the array is read-only, as arguments and results of tasks are: pass a copy")
-    return array
+    yield array
+    if array is not tensor and _is_bfloat16(tensor):
+        tensor.detach().copy_(tensor.new_tensor(array))
 
 
 def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
@@ -252,9 +267,9 @@ def allreduce(tensor: Any, group_name: str = "default", op: ReduceOp = ReduceOp.
     if is_on_gpu(tensor):
         _gpus(group).allreduce(as_tensor(tensor), op)
         return
-    array = _target(tensor)
-    group.begin(f"allreduce with {op.name}", array)
-    _ring.allreduce(group, _connectors[group_name], array, op)
+    with _target(tensor) as array:
+        group.begin(f"allreduce with {op.name}", array)
+        _ring.allreduce(group, _connectors[group_name], array, op)
 
 
 def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
@@ -264,9 +279,9 @@ def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: Redu
     if is_on_gpu(tensor):
         _gpus(group).reduce(as_tensor(tensor), dst_rank, op)
         return
-    array = _target(tensor) if group.rank == dst_rank else _array(tensor).copy()
-    group.begin(f"reduce to {dst_rank} with {op.name}", array)
-    _ring.reduce(group, array, op, wanted=group.rank == dst_rank)
+    with _target(tensor) if group.rank == dst_rank else contextlib.nullcontext(_array(tensor).copy()) as array:
+        group.begin(f"reduce to {dst_rank} with {op.name}", array)
+        _ring.reduce(group, array, op, wanted=group.rank == dst_rank)
 
 
 def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> None:
@@ -276,9 +291,9 @@ def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> No
     if is_on_gpu(tensor):
         _gpus(group).broadcast(as_tensor(tensor), src_rank)
         return
-    array = _array(tensor) if group.rank == src_rank else _target(tensor)
-    group.begin(f"broadcast from {src_rank}", array)
-    _ring.broadcast(group, _connectors[group_name], array, src_rank)
+    with contextlib.nullcontext(_array(tensor)) if group.rank == src_rank else _target(tensor) as array:
+        group.begin(f"broadcast from {src_rank}", array)
+        _ring.broadcast(group, _connectors[group_name], array, src_rank)
 
 
 def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") -> None:
@@ -289,10 +304,11 @@ def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") 
         gpus.allgather(_alike([as_tensor(t) for t in tensor_list], own, group), own)
         return
     array = _array(tensor)
-    targets = _alike([_target(t) for t in tensor_list], array, group)
-    group.begin("allgather", array)
-    targets[group.rank][...] = array
-    _ring.allgather(group, targets)
+    with contextlib.ExitStack() as stack:
+        targets = _alike([stack.enter_context(_target(t)) for t in tensor_list], array, group)
+        group.begin("allgather", array)
+        targets[group.rank][...] = array
+        _ring.allgather(group, targets)
 
 
 def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
@@ -302,10 +318,10 @@ def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "defaul
         gpus, own = _gpus(group), as_tensor(tensor)
         gpus.reducescatter(own, _alike([as_tensor(t) for t in tensor_list], own, group), op)
         return
-    array = _target(tensor)
-    sources = _alike([_array(t) for t in tensor_list], array, group)
-    group.begin(f"reducescatter with {op.name}", array)
-    _ring.reducescatter(group, array, sources, op)
+    with _target(tensor) as array:
+        sources = _alike([_array(t) for t in tensor_list], array, group)
+        group.begin(f"reducescatter with {op.name}", array)
+        _ring.reducescatter(group, array, sources, op)
 
 
 def barrier(group_name: str = "default") -> None:
@@ -347,8 +363,8 @@ def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
     if is_on_gpu(tensor):
         _gpus(group).receive(as_tensor(tensor), src_rank)
         return
-    array = _array(tensor)
-    source = group.receive(src_rank)
-    if form(source) != form(array):
-        raise ValueError(f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: they must be the same")
-    np.copyto(array, source)
+    with _target(tensor) as array:
+        source = group.receive(src_rank)
+        if form(source) != form(array):
+            raise ValueError(f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: they must be the same")
+        np.copyto(array, source)
