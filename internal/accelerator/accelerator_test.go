@@ -33,9 +33,9 @@ func TestRestrictSetsEachVendorsVariables(t *testing.T) {
 		{name: "two TPUs", resource: "TPU", own: []uint32{2, 3}, want: vars{tpuChips: "2,3", "TPU_CHIPS_PER_HOST_BOUNDS": "1,2,1", "TPU_HOST_BOUNDS": "1,1,1"}, ids: "2 3"},
 	} {
 		e := Environment{GPUVariable: c.detected, Get: func(name string) string { return c.inherited[name] }}
-		got, assigned := e.Restrict(map[string]Grant{c.resource: {Own: c.own, Shared: c.shared, OnNode: 4}})
-		if ids := strings.Join(assigned[c.resource].IDs, " "); !maps.Equal(got, c.want) || ids != c.ids {
-			t.Errorf("%s: got %v and the ids %q, want %v and %q", c.name, got, ids, c.want, c.ids)
+		got, assigned, err := e.Restrict(map[string]Grant{c.resource: {Own: c.own, Shared: c.shared, OnNode: 4}})
+		if ids := strings.Join(assigned[c.resource].IDs, " "); err != nil || !maps.Equal(got, c.want) || ids != c.ids {
+			t.Errorf("%s: got %v and the ids %q (%v), want %v and %q", c.name, got, ids, err, c.want, c.ids)
 		}
 	}
 }

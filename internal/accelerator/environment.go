@@ -2,6 +2,7 @@ package accelerator
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,8 +46,8 @@ type Environment struct {
 }
 
 // Restrict returns the variables that restrict a process to its devices, and the description of those devices. The keys of grants and
-// assigned are resources.
-func (e Environment) Restrict(grants map[string]Grant) (variables map[string]string, assigned map[string]Assigned) {
+// assigned are resources. It fails if an inherited list is so short that two devices would get the same name.
+func (e Environment) Restrict(grants map[string]Grant) (variables map[string]string, assigned map[string]Assigned, err error) {
 	variables, assigned = make(map[string]string), make(map[string]Assigned)
 	for _, k := range kinds {
 		if k.Resource == GPU && k.Variable != e.gpuVariable() {
@@ -70,12 +71,16 @@ func (e Environment) Restrict(grants map[string]Grant) (variables map[string]str
 			e.restrictTPUs(variables, list, g)
 			continue
 		}
+		if slices.ContainsFunc(visible, func(i uint32) bool { return int(i) >= len(list) && slices.Contains(list, strconv.Itoa(int(i))) }) {
+			return nil, nil, fmt.Errorf("%s=%s lists fewer than the node's %d devices, so two processes would get the same device: "+
+				"list all of them, or leave the variable out of env_vars", k.Variable, inherited, g.OnNode)
+		}
 		variables[k.Variable] = strings.Join(names(list, visible, k.Prefix), ",")
 		if alias {
 			variables[NVIDIA] = variables[AMD]
 		}
 	}
-	return variables, assigned
+	return variables, assigned, nil
 }
 
 // gpuVariable returns the variable of the node's GPUs. For declared GPUs, it is the first vendor's variable that has a value.

@@ -66,9 +66,13 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 	wt.byID[w.id] = w
 	spec := wt.workerSpec(j, sw.Env(), w.isolated)
 	spec.Worker = w.id
-	w.gpus = restrictDevices(spec.Env, wt.cfg.GPUVariable, deviceGrants(w, wt.sched.Ledger(), spec.Env))
+	var err error
+	w.gpus, err = restrictDevices(spec.Env, wt.cfg.GPUVariable, deviceGrants(w, wt.sched.Ledger(), spec.Env))
 	wt.loop.goBackground(func() {
-		p, err := wt.launch(spec)
+		var p process
+		if err == nil {
+			p, err = wt.launch(spec)
+		}
 		wt.loop.locked(func() {
 			if j.workers.launchError = err; err != nil {
 				delete(wt.byID, w.id)

@@ -49,14 +49,17 @@ func sharedGPUs(j *job, spec scheduler.Spec, value string) []uint32 {
 
 // restrictDevices adds to vars the variables that give a process its devices. It returns the value of Execute.gpus for that process: the
 // positions of its GPUs in the CUDA_VISIBLE_DEVICES with which it starts. Workers of earlier versions select their GPUs by those positions.
-func restrictDevices(vars map[string]string, gpuVariable string, grants map[string]accelerator.Grant) (gpus []uint32) {
+func restrictDevices(vars map[string]string, gpuVariable string, grants map[string]accelerator.Grant) (gpus []uint32, err error) {
 	inherited := accelerator.Environment{GPUVariable: gpuVariable, Get: func(name string) string {
 		if value, set := vars[name]; set {
 			return value
 		}
 		return os.Getenv(name)
 	}}
-	variables, assigned := inherited.Restrict(grants)
+	variables, assigned, err := inherited.Restrict(grants)
+	if err != nil {
+		return nil, err
+	}
 	maps.Copy(vars, variables)
 	delete(vars, accelerator.AssignedVariable) // A driver that a worker has started may pass on that worker's value.
 	if len(assigned) > 0 {
@@ -65,10 +68,10 @@ func restrictDevices(vars map[string]string, gpuVariable string, grants map[stri
 	}
 	g := grants[accelerator.GPU]
 	if _, restricted := variables[accelerator.NVIDIA]; !restricted {
-		return g.Own
+		return g.Own, nil
 	}
 	for position, index := range g.Own {
 		gpus = append(gpus, uint32(max(position, slices.Index(g.Shared, index))))
 	}
-	return gpus
+	return gpus, nil
 }

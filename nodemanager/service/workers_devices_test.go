@@ -15,7 +15,11 @@ func TestWorkerOfAnEarlierVersionSelectsTheGPUsThatItWasGiven(t *testing.T) {
 		for _, shared := range [][]uint32{nil, {1, 2, 3}} {
 			vars := map[string]string{accelerator.NVIDIA: "a,b,c,d", "RAY_EXPERIMENTAL_NOSET_CUDA_VISIBLE_DEVICES": noSet}
 			var got []string
-			for _, i := range restrictDevices(vars, "", map[string]accelerator.Grant{accelerator.GPU: {Own: []uint32{1, 3}, Shared: shared}}) {
+			gpus, err := restrictDevices(vars, "", map[string]accelerator.Grant{accelerator.GPU: {Own: []uint32{1, 3}, Shared: shared}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, i := range gpus {
 				got = append(got, strings.Split(vars[accelerator.NVIDIA], ",")[i])
 			}
 			if !slices.Equal(got, []string{"b", "d"}) {

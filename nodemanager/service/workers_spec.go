@@ -137,7 +137,7 @@ func (wt *workerTable) preload(j *job) {
 	j.workers.preloaded = true
 	if j.workers.env[envPreload] != "" && !j.Ended() {
 		spec := wt.workerSpec(j, "", true)
-		restrictDevices(spec.Env, wt.cfg.GPUVariable, nil)
+		_, _ = restrictDevices(spec.Env, wt.cfg.GPUVariable, nil) // It cannot fail without devices.
 		wt.pool.Preload(spec)
 	}
 }

@@ -60,3 +60,9 @@ def test_bundles_share_devices(resource: str, variable: str, options: dict[str, 
 def test_rays_variable_hides_the_gpus_from_work_without_any() -> None:
     hidden = look.options(runtime_env={"env_vars": {"RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO": "1"}})
     assert mobula.get(hidden.remote(), timeout=60)[:2] == ("", [])
+
+
+def test_a_copied_variable_that_would_name_a_device_twice_is_refused() -> None:
+    copied = look.options(num_gpus=2, runtime_env={"env_vars": {"CUDA_VISIBLE_DEVICES": "1"}})
+    with pytest.raises(mobula.exceptions.RayError, match="CUDA_VISIBLE_DEVICES=1 lists fewer than the node's 2 devices"):
+        mobula.get(copied.remote(), timeout=60)
