@@ -120,6 +120,7 @@ nav:
           - python/go.md
       - operations.md
       - ray-start.md
+      - vllm.md
       - jobs.md
       - remote-drivers.md
       - dashboard.md
