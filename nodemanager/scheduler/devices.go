@@ -128,14 +128,14 @@ func (c *Class) slot() slot {
 
 // startsInTurn reports whether a class with devices may use its turn to start a worker. Otherwise classes that have workers would always
 // take the free resources first. The last start that the limits allow is left to the round in which all classes start workers.
-func (s *Scheduler) startsInTurn(c *Class, now int64) bool {
+func (c *Class) startsInTurn(s *Scheduler, now int64) bool {
 	spare := min(1, len(s.claims.starting))
 	return now >= c.group.retryAt && s.starting+spare < s.cfg.MaxStarting && s.workers-s.blockedWorkers+1 < s.cfg.MaxWorkers &&
 		s.fits(c) && !s.reserve.forbids(s.ledger, c) && c.needsStart(s.cfg.MaxZeroResourceLanes)
 }
 
 // serveClaim gives a worker that has just become ready to the class for which it was started, if that class can still use it.
-func (s *Scheduler) serveClaim(w *Worker, now int64) {
+func (w *Worker) serveClaim(s *Scheduler, now int64) {
 	b := w.bound
 	if c := b.class; c != nil && c.queue.n > 0 && s.fits(c) && !s.reserve.forbids(s.ledger, c) && b.ledger.Fits(c.spec.Shape) && b.ledger.HasFree(b.devices) {
 		s.openLane(c, slot{w, b.ledger, b.devices}, now)

@@ -25,6 +25,7 @@ func (s *Scheduler) dispatch(now int64) {
 		}
 	}
 	s.fillNewLanes(now)
+	claimed := len(s.claims.starting)
 	for more := true; more; { // one worker per class in each round
 		more = false
 		for j := s.ring.first; j != nil; j = j.ringLinks.next {
@@ -32,6 +33,9 @@ func (s *Scheduler) dispatch(now int64) {
 				more = s.ensureWorker(c, now) || more
 			}
 		}
+	}
+	if len(s.claims.starting) > claimed {
+		s.dispatch(now) // a claim changes which devices are the fullest, and so which idle workers may be used
 	}
 }
 
@@ -47,12 +51,16 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if len(c.group.all) == 0 && s.takePrestarted(c.group) {
 		s.dispatch(now) // other classes of the group may also be waiting for this worker
 	}
+	effects := len(s.effects)
 	for c.queue.n > 0 && s.runnable(c) {
 		s.openLane(c, c.slot(), now)
 	}
 	s.fillNewLanes(now)
 	for more := true; more; {
 		more = s.ensureWorker(c, now)
+	}
+	if len(s.effects) > effects && c.spec.Shape.HasDevices() {
+		s.dispatch(now) // the fullest devices have changed, so other classes may now use their idle workers
 	}
 	if c.queue.n > 0 && s.displaces(c, now) {
 		s.stop(s.evictable())
@@ -157,7 +165,7 @@ func (s *Scheduler) pick(now int64) *Class {
 			continue
 		}
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
-			if s.runnable(c) || s.displaces(c, now) || c.group.devices && s.startsInTurn(c, now) {
+			if s.runnable(c) || s.displaces(c, now) || c.group.devices && c.startsInTurn(s, now) {
 				best = c
 				break
 			}

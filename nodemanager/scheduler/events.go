@@ -179,6 +179,9 @@ func (s *Scheduler) Cancel(t *Task, now int64) bool {
 		panic("scheduler: unknown task state")
 	}
 	t.state, t.missing = Idle, 0
+	if t.Class.queue.n == 0 && s.idle.n > 0 && s.atWorkerLimit() {
+		s.dispatch(now) // a worker that was started for the task may now be evicted
+	}
 	s.dispatchIfReleased(now)
 	return true
 }

@@ -132,7 +132,7 @@ func (s *Scheduler) WorkerStarted(w *Worker, now int64) {
 	if g.kind == Shared {
 		g.shared = w
 	}
-	s.serveClaim(w, now)
+	w.serveClaim(s, now)
 	s.onIdle(w, false, now)
 	s.dispatch(now)
 	s.fillNewLanes(now) // dispatch does nothing if serveClaim has taken the last queued task
