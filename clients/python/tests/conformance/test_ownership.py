@@ -178,7 +178,8 @@ def test_handles_in_a_cycle_do_not_hang():
     gc.collect()
 
 
-def test_an_actor_calls_itself_through_its_handle():
+@pytest.mark.parametrize("keep_handle", [True, pytest.param(False, marks=pytest.mark.mobula_only("on Ray, the result is lost with the actor"))])
+def test_an_actor_calls_itself_through_its_handle(keep_handle):
     @ray.remote(num_cpus=0)
     class Actor:
         def outer(self):
@@ -187,7 +188,10 @@ def test_an_actor_calls_itself_through_its_handle():
         def inner(self):
             return "inner"
 
-    (ref,) = ray.get(Actor.remote().outer.remote())
+    actor = Actor.remote()
+    (ref,) = ray.get(actor.outer.remote())
+    if not keep_handle:
+        del actor
     assert ray.get(ref, timeout=60) == "inner"
 
 

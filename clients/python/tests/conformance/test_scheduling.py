@@ -132,23 +132,25 @@ def test_captured_children(group):
     assert ray.get(parent.options(scheduling_strategy=leave).remote(), timeout=60) is None
 
 
-def test_demand_that_no_bundle_can_ever_meet_is_a_value_error(group):
+@pytest.mark.parametrize(
+    ("bundle", "demand"),
+    [
+        (-1, {"num_cpus": 3}),
+        pytest.param(0, {"num_cpus": 2}, marks=pytest.mark.mobula_only("Ray accepts a demand that fits another bundle")),
+        (-1, {"num_gpus": 1}),
+        (2, {}),
+        (-2, {}),
+    ],
+)
+def test_demand_that_no_bundle_can_ever_meet_is_a_value_error(group, bundle, demand):
     @ray.remote
     class Actor:
         pass
 
-    made = group([{"CPU": 1}, {"CPU": 2}])
-    within = PlacementGroupSchedulingStrategy
-    for options in (
-        {"scheduling_strategy": within(made), "num_cpus": 3},
-        {"scheduling_strategy": within(made, 0), "num_cpus": 2},
-        {"scheduling_strategy": within(made), "num_gpus": 1},
-        {"scheduling_strategy": within(made, 2)},
-        {"scheduling_strategy": within(made, -2)},
-    ):
-        for kind in (inside, Actor):
-            with pytest.raises(ValueError):
-                kind.options(**options).remote()
+    strategy = PlacementGroupSchedulingStrategy(group([{"CPU": 1}, {"CPU": 2}]), bundle)
+    for kind in (inside, Actor):
+        with pytest.raises(ValueError):
+            kind.options(scheduling_strategy=strategy, **demand).remote()
 
 
 def test_removed_group_fails_what_runs_in_it(group):
@@ -257,6 +259,7 @@ def test_what_no_node_can_run_waits_and_delays_nobody():
         ray.get(refs[3], timeout=60)
 
 
+@pytest.mark.mobula_only("on Ray, a wait of 0 seconds sometimes misses a group that is ready")
 def test_waiting_no_time_for_a_group(group):
     made = group([{"CPU": 1}])
     assert made.wait(60)

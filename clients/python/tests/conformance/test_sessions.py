@@ -113,6 +113,7 @@ def test_what_needs_a_session(program):
     assert done.stdout.splitlines() == ["RaySystemError True"] * 3 + ["RuntimeError True"], done.stderr
 
 
+@pytest.mark.mobula_only("Ray raises a plain Exception")
 def test_handles_of_an_ended_session_are_refused(_backend):
     with ray.init(num_cpus=1, include_dashboard=False):
         counter = Counter.remote()

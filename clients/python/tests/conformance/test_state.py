@@ -19,7 +19,10 @@ def cluster(_backend):
     if BACKEND == "ray":
         pytest.importorskip("aiohttp", reason="the state API of Ray needs ray[default]")
     ray.init(num_cpus=4, namespace="state", include_dashboard=True, log_to_driver=False)
-    yield
+    with pytest.MonkeyPatch.context() as patch:
+        if BACKEND == "ray":  # Its state API fails if it finds several clusters on the machine.
+            patch.setenv("RAY_ADDRESS", ray.get_runtime_context().gcs_address)
+        yield
     ray.shutdown()
 
 
