@@ -1,6 +1,7 @@
 """The adapter for NCCL, with gloo in place of torch's NCCL class, and with the CPU in place of a GPU."""
 
 import os
+import re
 from unittest import mock
 
 import numpy as np
@@ -21,16 +22,16 @@ class Rank:
 
         os.environ["GLOO_SOCKET_IFNAME"] = "lo"
         self.rank, self.torch, self.opened = rank, torch, 0
-        self.real = getattr(torch.distributed, "ProcessGroupNCCL", None)
-        torch.distributed.ProcessGroupNCCL, torch.distributed.is_nccl_available = self.gloo, lambda: True
+        self.real = torch.distributed.ProcessGroupNCCL
+        torch.distributed.ProcessGroupNCCL = mock.Mock(side_effect=self.gloo, Options=self.real.Options, __name__=self.real.__name__)
         collective._nccl.DEVICE_TYPE = "cpu"
 
-    def gloo(self, *arguments, **options):
-        if self.real is not None and not self.torch.cuda.is_available():
-            with pytest.raises((ValueError, RuntimeError), match="no GPUs found"):  # Wrong arguments would raise TypeError.
-                self.real(*arguments, **options)
+    def gloo(self, store, rank, size, options, *device):
+        # The real constructor aborts without a driver, so only its signatures are compared.
+        signatures = [re.findall(r"(\w+): ", line) for line in self.real.__init__.__doc__.splitlines()]
+        assert ["self", "store", "rank", "size", "options", *["device_id"] * len(device)] in signatures
         self.opened += 1
-        return self.torch.distributed.ProcessGroupGloo(*arguments, **options)
+        return self.torch.distributed.ProcessGroupGloo(store, rank, size, timeout=options._timeout)
 
     def run(self, function):
         before = self.opened

@@ -113,7 +113,7 @@ class Communicators:
             group.begin(f"{operation} on a GPU", tensor)
             store = self._serve() if group.rank == 0 else None
             address = group.share(None if store is None else (store.host, store.port))[0]
-            self._whole = self._open(self._dial(address) if store is None else store, group.rank, group.world_size)
+            self._whole = self._open(self._dial(address) if store is None else store, group.rank, group.world_size, tensor.device)
         return self._whole
 
     def _pair(self, peer: int, tensor: Any) -> Any:
@@ -122,7 +122,7 @@ class Communicators:
         if peer not in self._pairs:
             store = self._serve() if self._group.rank < peer else None
             address = self._group.greet(peer, None if store is None else (store.host, store.port))
-            self._pairs[peer] = self._open(self._dial(address) if store is None else store, int(store is None), 2)
+            self._pairs[peer] = self._open(self._dial(address) if store is None else store, int(store is None), 2, tensor.device)
         return self._pairs[peer]
 
     def _serve(self) -> Any:
@@ -135,5 +135,11 @@ class Communicators:
     def _dial(self, address: tuple[str, int]) -> Any:
         return self._torch.TCPStore(*address, is_master=False, timeout=self._timeout)
 
-    def _open(self, store: Any, rank: int, size: int) -> Any:
-        return self._torch.ProcessGroupNCCL(store, rank, size, timeout=self._timeout)
+    def _open(self, store: Any, rank: int, size: int, device: Any) -> Any:
+        """Creates a backend object as torch itself does. Only torch's newer implementation takes the device."""
+        backend = self._torch.ProcessGroupNCCL
+        options = backend.Options()
+        options._timeout = self._timeout
+        if backend.__name__ == "ProcessGroupNCCL2":
+            return backend(store, rank, size, options, device)
+        return backend(store, rank, size, options)
