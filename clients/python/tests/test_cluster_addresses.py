@@ -91,8 +91,11 @@ def test_the_node_table_has_all_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     ask = node_table.ask_state
 
     def one_row(method, request):
-        request.limit = 1
-        return ask(method, request)
+        second, request.page_token = bool(request.page_token), b""
+        page = ask(method, request)
+        del page.nodes[0 if second else 1]
+        page.next_page_token = b"" if second else b"second"
+        return page
 
     monkeypatch.setattr(node_table, "ask_state", one_row)
     assert len(mobula.nodes()) == 2

@@ -28,10 +28,9 @@ def init_device_mesh(device, *args, real=device_mesh.init_device_mesh, **kwargs)
 
 def deepspeed_without_extensions():
     """DeepSpeed would compile its optimizer, and an all-reduce for shared memory."""
-    from deepspeed.comm import torch as communication
     from deepspeed.ops import adam
 
-    communication.build_shm_op = lambda: None
+    sys.modules["deepspeed.comm.torch"].build_shm_op = lambda: None
     adam.FusedAdam = lambda parameters, adam_w_mode, **options: torch.optim.AdamW(parameters, **options)
 
 
