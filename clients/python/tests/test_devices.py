@@ -66,3 +66,11 @@ def test_a_copied_variable_that_would_name_a_device_twice_is_refused() -> None:
     copied = look.options(num_gpus=2, runtime_env={"env_vars": {"CUDA_VISIBLE_DEVICES": "1"}})
     with pytest.raises(mobula.exceptions.RayError, match="CUDA_VISIBLE_DEVICES=1 lists fewer than the node's 2 devices"):
         mobula.get(copied.remote(), timeout=60)
+
+
+def test_a_copy_of_a_workers_environment_does_not_pass_on_its_gpu() -> None:
+    @mobula.remote(num_gpus=1)
+    def parent() -> Any:
+        return mobula.get(look.options(num_gpus=1, runtime_env={"env_vars": dict(os.environ)}).remote())[0], os.environ["CUDA_VISIBLE_DEVICES"]
+
+    assert sorted(mobula.get(parent.remote(), timeout=60)) == ["0", "1"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mobula._session.address import cluster_address
+from mobula._session.process import process
 
 _OF_ONE_PROCESS = frozenset({
     "MOBULA_PROCESS", "MOBULA_RUNTIME_DIR", "MOBULA_RUNTIME_ENV", "MOBULA_SUBMISSION_DIR", "MOBULA_SUBMISSION_PYTHON",
@@ -17,4 +18,7 @@ _ADDRESSES = ("MOBULA_ADDRESS", "RAY_ADDRESS")
 
 def for_any_node(variables: Mapping[str, str]) -> dict[str, str]:
     """Returns the variables without those that describe one process, and with the cluster's address in place of a node's directory."""
+    if "MOBULA_PROCESS" in variables and process.worker is not None:  # a copy of the whole environment, not a choice of devices
+        own = process.worker.device_variables()
+        variables = {name: value for name, value in variables.items() if own.get(name) != value}
     return {name: cluster_address(value) if name in _ADDRESSES else value for name, value in variables.items() if name not in _OF_ONE_PROCESS}

@@ -13,6 +13,9 @@ from mobula._calls.options import UNITS
 if TYPE_CHECKING:
     from mobula._session.process import Task
 
+_ALSO_SET = {"GPU": ("CUDA_VISIBLE_DEVICES",), "TPU": ("TPU_CHIPS_PER_HOST_BOUNDS", "TPU_HOST_BOUNDS")}
+"""The variables that the node may set for a resource beside the vendor's list of devices."""
+
 
 def resources(task: Task) -> dict[str, float]:
     """Returns the resources of a task, or of the actor that a creation made, by name; memory in bytes."""
@@ -41,6 +44,8 @@ class Devices:
         self._given: dict[str, dict[str, Any]] = json.loads(os.environ.pop("MOBULA_WORKER_DEVICES", "{}"))
         self._visible = os.environ.get("CUDA_VISIBLE_DEVICES")
         self.gpu_variable: str = self._given.get("GPU", {}).get("variable", "CUDA_VISIBLE_DEVICES")
+        names = [name for resource, given in self._given.items() for name in (given["variable"], *_ALSO_SET.get(resource, ()))]
+        self.variables = {name: os.environ[name] for name in names if name in os.environ}  # as the node has set them
         self.shown: tuple[int, ...] = ()  # the GPUs that `show` has selected
 
     def ids(self) -> dict[str, list[str]]:

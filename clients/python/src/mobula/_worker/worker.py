@@ -502,6 +502,10 @@ class Worker:
         """Returns the devices of this process, by resource."""
         return self.devices.ids()
 
+    def device_variables(self) -> dict[str, str]:
+        """Returns the variables with which the node has given this process its devices."""
+        return self.devices.variables
+
     def gpu_variable(self) -> str:
         """Returns the name of the variable that lists the visible GPUs, which depends on their vendor."""
         return self.devices.gpu_variable
