@@ -73,7 +73,7 @@ func canPlace(g *Group, machines []machine, at, only []int) bool {
 	b := g.Bundles[len(at)]
 	need := b.GetDemand()[0].GetUnits()
 	for i, m := range machines {
-		if only != nil && only[len(at)] != i || len(b.GetLabels()) > 0 && b.GetLabels()[0].GetValue() != m.zone ||
+		if len(only) > 0 && only[len(at)] != i || len(b.GetLabels()) > 0 && b.GetLabels()[0].GetValue() != m.zone ||
 			g.Strategy == strictSpread && slices.Contains(at, i) || g.Strategy == strictPack && len(at) > 0 && at[0] != i {
 			continue
 		}

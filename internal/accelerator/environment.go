@@ -46,7 +46,7 @@ type Environment struct {
 }
 
 // Restrict returns the variables that restrict a process to its devices, and the description of those devices. The keys of grants and
-// assigned are resources. It fails if an inherited list is so short that two devices would get the same name.
+// assigned are resources. It fails if an inherited list has no entry for one of the devices.
 func (e Environment) Restrict(grants map[string]Grant) (variables map[string]string, assigned map[string]Assigned, err error) {
 	variables, assigned = make(map[string]string), make(map[string]Assigned)
 	for _, k := range kinds {
@@ -71,8 +71,8 @@ func (e Environment) Restrict(grants map[string]Grant) (variables map[string]str
 			e.restrictTPUs(variables, list, g)
 			continue
 		}
-		if slices.ContainsFunc(visible, func(i uint32) bool { return int(i) >= len(list) && slices.Contains(list, strconv.Itoa(int(i))) }) {
-			return nil, nil, fmt.Errorf("%s=%s lists fewer than the node's %d devices, so two processes would get the same device: "+
+		if len(list) > 0 && slices.ContainsFunc(visible, func(i uint32) bool { return int(i) >= len(list) }) {
+			return nil, nil, fmt.Errorf("%s=%s lists fewer than the node's %d devices, and has no entry for the assigned device: "+
 				"list all of them, or leave the variable out of env_vars", k.Variable, inherited, g.OnNode)
 		}
 		variables[k.Variable] = strings.Join(names(list, visible, k.Prefix), ",")
@@ -117,7 +117,7 @@ func (e Environment) restrictTPUs(variables map[string]string, list []string, g 
 
 // parse returns the devices in a value of the kind's variable. Neuron's variable may have ranges, such as 4-7.
 func (k Kind) parse(value string) (list []string) {
-	for _, word := range strings.Fields(strings.ReplaceAll(value, ",", " ")) {
+	for word := range strings.FieldsSeq(strings.ReplaceAll(value, ",", " ")) {
 		from, to, _ := strings.Cut(word, "-")
 		first, errFirst := strconv.Atoi(from)
 		last, errLast := strconv.Atoi(to)

@@ -77,9 +77,13 @@ func (j *job) firstWarning(why string) bool {
 func (jt *jobTable) describeShortfall(shape *resource.Shape) string {
 	l := jt.sched.Ledger()
 	has := make([]string, 0, shape.Len())
+	enough := true
 	for i := range shape.Len() {
-		c, _ := shape.At(i)
-		has = append(has, l.Name(c)+" "+resource.Format(c, l.Total(c)))
+		c, amount := shape.At(i)
+		has, enough = append(has, l.Name(c)+" "+resource.Format(c, l.Total(c))), enough && amount <= l.Total(c)
+	}
+	if _, never := l.Infeasible(shape); never && enough {
+		has = append(has, "but a fraction cannot be split between two devices")
 	}
 	return fmt.Sprintf("it needs %v, and this node has %s", shape, strings.Join(has, ", "))
 }

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula.util.placement_group import placement_group, remove_placement_group
@@ -62,7 +63,7 @@ def test_rays_variable_hides_the_gpus_from_work_without_any() -> None:
     assert mobula.get(hidden.remote(), timeout=60)[:2] == ("", [])
 
 
-def test_a_copied_variable_that_would_name_a_device_twice_is_refused() -> None:
+def test_a_list_without_an_entry_for_the_assigned_device_is_refused() -> None:
     copied = look.options(num_gpus=2, runtime_env={"env_vars": {"CUDA_VISIBLE_DEVICES": "1"}})
     with pytest.raises(mobula.exceptions.RayError, match="CUDA_VISIBLE_DEVICES=1 lists fewer than the node's 2 devices"):
         mobula.get(copied.remote(), timeout=60)
@@ -74,3 +75,9 @@ def test_a_copy_of_a_workers_environment_does_not_pass_on_its_gpu() -> None:
         return mobula.get(look.options(num_gpus=1, runtime_env={"env_vars": dict(os.environ)}).remote())[0], os.environ["CUDA_VISIBLE_DEVICES"]
 
     assert sorted(mobula.get(parent.remote(), timeout=60)) == ["0", "1"]
+
+
+def test_the_warning_says_why_fractions_do_not_fit(capfd) -> None:
+    group = placement_group([{"GPU": 0.6}] * 3)
+    eventually(lambda: not group.wait(0.2) and "a fraction cannot be split between two devices" in capfd.readouterr().err)
+    remove_placement_group(group)

@@ -104,7 +104,7 @@ def _start_probes() -> dict[str, Any]:
             probes[name] = probe.options(num_cpus=0, num_gpus=1, scheduling_strategy=NodeAffinitySchedulingStrategy(node_id, soft=False)).remote()
     when_idle = "Run the check when the GPUs are idle. `mobula status` shows their use."
     if not total:
-        raise CheckFailed("gpus", "No node has a GPU.", "Run `mobula doctor` on a machine with GPUs, or name another cluster with --address.")
+        raise CheckFailed("gpus", "No node has a GPU.", "Run this command on a machine with GPUs, or name another cluster with --address.")
     if not probes:
         raise CheckFailed("gpus", f"No GPU is free. The cluster has {total}.", when_idle)
     if len(probes) < total:
