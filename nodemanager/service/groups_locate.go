@@ -11,7 +11,7 @@ import (
 
 // Any job that has the id of a group may submit work to it, on any node. Only the group's owner knows where all bundles are, so another node
 // forwards to the owner the work that it does not run in its own bundles. The owner may choose the node from which the work came. It forwards a
-// task back to that node. It returns an actor instead, because a node cannot run its own actor for a peer.
+// task back to that node. A node cannot run its own actor for a peer, so the owner accepts such an actor only if another node has room for it.
 
 // locate sets where the tasks of a template run in their placement group. It returns an error if they cannot run.
 func (pg *placementGroups) locate(t *template, j *job, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup) *mobulav1.ErrorValue {
@@ -99,14 +99,14 @@ func (pg *placementGroups) decidingPeer(t *template, p *placementGroup, g *mobul
 	ownWork := p != nil && p.partial && !t.routing.fromPeer
 	elsewhere := p != nil && p.isRemoteBundle(bundle) || ownWork && bundle == -1 && (!fitsBundle(p.pool, bundle, shape) || !t.selects(pg.labels))
 	if owner, known := t.job.groups[string(g.GetPlacementGroupId())]; known {
-		staysHere := ownWork && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (bundle >= 0 || t.routing.returned) && p.lane != nil && !p.removed
+		staysHere := ownWork && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (bundle >= 0 || t.routing.usesOwnBundles) && p.lane != nil && !p.removed
 		return owner, p == nil || elsewhere || ownWork && !staysHere
 	}
 	if ownWork && elsewhere && bundle == -1 {
 		return p.from.node, true
 	}
-	// If the driver's node is not the owner, it offers a peer only its own bundles. So work that may need the others waits for a search.
-	needsOwner := p == nil && bundle == -1 && !t.routing.groupSearched && (shape.Len() > 0 || len(t.options.GetLabelSelector()) > 0)
+	// If the driver's node is not the owner, work that goes through it could reach a node twice. So the work waits for a search.
+	needsOwner := p == nil && !t.routing.groupSearched
 	if driverLink := t.job.driverLink; driverLink != nil && !needsOwner {
 		return driverLink.node, elsewhere || p == nil && !t.routing.fromPeer
 	}
@@ -126,6 +126,11 @@ func (p *placementGroup) hasRemoteBundles() bool {
 		}
 	}
 	return false
+}
+
+// createsActorsInGroup reports whether a template is that of an actor in a placement group.
+func (t *template) createsActorsInGroup() bool {
+	return t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.options.GetSchedulingStrategy().GetPlacementGroup() != nil
 }
 
 // createsActorOf reports whether a task creates an actor that the peer of a link has forwarded to this node.

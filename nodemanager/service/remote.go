@@ -213,6 +213,9 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 	if l == nil || l.session == nil || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || o.Value() != nil {
 		return false
 	}
+	if o.Producer != t { // The task has reached this node a second time, and its other copy has taken the result.
+		return false
+	}
 	if t.extras().adopted[o.ID.Index()] != o && (heldOnlyBy(t.from, o) || !declines(errorvalue.Decode(failure))) {
 		return false
 	}

@@ -69,6 +69,10 @@ func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 		return scheduler.Room{}
 	}
 	free := sb.capacityAt(l, t)
+	if t.createsActorsInGroup() && t.group != nil && t.group.partial && !t.routing.usesOwnBundles {
+		sb.requestReport(l, t)
+		return scheduler.Room{} // An older owner could forward the actor back to this node.
+	}
 	p := l.capacity[t]
 	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}
 }
@@ -119,6 +123,10 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 	for t, number := range l.numbers {
 		if p := l.capacity[t]; number == m.GetTemplate() && p != nil {
 			p.total, p.concurrent, p.asked, p.reported = m.GetTasks(), m.GetConcurrent(), false, true
+			if m.GetUseOwnBundles() && (!t.routing.usesOwnBundles || t.group == nil) {
+				t.routing.usesOwnBundles = true
+				sb.reclassify(t)
+			}
 			if e := m.GetRefusal(); e != nil {
 				sb.onRefused(l, t, e)
 				sb.forwardNext(t)
@@ -149,9 +157,27 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 		}
 		return
 	}
+	if t.createsActorsInGroup() && t.group != nil && slices.Contains(t.routing.targets, s.link.node) {
+		m := o.report(o.taken+uint32(sb.roomBeside(s.link, t)), 0)
+		m.UseOwnBundles = true
+		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
+		return
+	}
 	if total, concurrent := sb.capacityFor(o, t); asked || total != o.reported || concurrent != o.concurrent {
 		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, o.report(total, concurrent))
 	}
+}
+
+// roomBeside returns how many more actors of a template fit into the bundles of their group, without those on the peer of a link.
+func (sb *spillback) roomBeside(except *link, t *template) int {
+	sb.connectTargets(t)
+	remote := 0
+	for _, l := range t.job.links {
+		if l.node != except.node {
+			remote += sb.roomAt(l, t).Free
+		}
+	}
+	return sb.sched.Capacity(t.class, sb.loop.now()) + max(0, remote-t.class.Queued())
 }
 
 // capacityFor returns how many tasks of a template a peer may have on this node, and how many of them run at the same time.

@@ -57,10 +57,6 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	case e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE:
 		p.total, p.reported, p.next = 0, true, sb.loop.now()+int64(capacityRequestPause)
 		t.tmpl.routing.unbatched++
-		if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() != nil && t.tmpl.group == nil {
-			t.tmpl.routing.returned = true
-			defer sb.reclassify(t.tmpl) // It moves the task, which must be queued first.
-		}
 	case refuses(e):
 		sb.onRefused(l, t.tmpl, e)
 	default:

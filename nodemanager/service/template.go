@@ -63,11 +63,11 @@ type templateRouting struct {
 	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
 	unbatched      int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
 
-	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
-	refusals      refusalExpiry
-	groupSearched bool // all nodes have been asked for the owner of the tasks' placement group
-	returned      bool // the group's owner has returned an actor, so that it runs in this node's bundles
-	followsGroup  bool // the tasks are in a detached group, and wait for its next owner if their target is gone
+	startError     *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
+	refusals       refusalExpiry
+	groupSearched  bool // all nodes have been asked for the owner of the tasks' placement group
+	usesOwnBundles bool // the group's owner has told this node to start the actors in its own bundles
+	followsGroup   bool // the tasks are in a detached group, and wait for its next owner if their target is gone
 }
 
 // retriable reports whether a task is retried after a user's error that has these registered names.

@@ -2127,7 +2127,10 @@ type Vacancy struct {
 	Overdue bool `protobuf:"varint,7,opt,name=overdue,proto3" json:"overdue,omitempty"`
 	// With `asks`: the receiver first returns the sender's tasks that wait for resources and have never started. Each of them gets a
 	// Result with the error UNSCHEDULABLE and NOT_EXECUTED.
-	Recall        bool `protobuf:"varint,8,opt,name=recall,proto3" json:"recall,omitempty"`
+	Recall bool `protobuf:"varint,8,opt,name=recall,proto3" json:"recall,omitempty"`
+	// From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them itself. `tasks` then
+	// counts only the room on the other nodes.
+	UseOwnBundles bool `protobuf:"varint,9,opt,name=use_own_bundles,json=useOwnBundles,proto3" json:"use_own_bundles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2214,6 +2217,13 @@ func (x *Vacancy) GetOverdue() bool {
 func (x *Vacancy) GetRecall() bool {
 	if x != nil {
 		return x.Recall
+	}
+	return false
+}
+
+func (x *Vacancy) GetUseOwnBundles() bool {
+	if x != nil {
+		return x.UseOwnBundles
 	}
 	return false
 }
@@ -4482,7 +4492,7 @@ type Execute struct {
 	Tracestate string `protobuf:"bytes,12,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
 	// Units of resources that are assigned; set when the function asks for anything other than one CPU.
 	Resources map[string]int64 `protobuf:"bytes,13,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// GPUs assigned, by index.
+	// The assigned GPUs, as positions in the CUDA_VISIBLE_DEVICES with which the worker has started, or as indexes if it had none.
 	Gpus []uint32 `protobuf:"varint,14,rep,packed,name=gpus,proto3" json:"gpus,omitempty"`
 	// Names of the trailing arguments that were given by name.
 	Keywords []string `protobuf:"bytes,15,rep,name=keywords,proto3" json:"keywords,omitempty"`
@@ -5553,7 +5563,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\x83\x02\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xab\x02\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -5564,7 +5574,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"concurrent\x18\x06 \x01(\rR\n" +
 	"concurrent\x12\x18\n" +
 	"\aoverdue\x18\a \x01(\bR\aoverdue\x12\x16\n" +
-	"\x06recall\x18\b \x01(\bR\x06recall\"\xf9\x02\n" +
+	"\x06recall\x18\b \x01(\bR\x06recall\x12&\n" +
+	"\x0fuse_own_bundles\x18\t \x01(\bR\ruseOwnBundles\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +

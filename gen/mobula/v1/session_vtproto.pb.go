@@ -1156,6 +1156,16 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.UseOwnBundles {
+		i--
+		if m.UseOwnBundles {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.Recall {
 		i--
 		if m.Recall {
@@ -4284,6 +4294,9 @@ func (m *Vacancy) SizeVT() (n int) {
 		n += 2
 	}
 	if m.Recall {
+		n += 2
+	}
+	if m.UseOwnBundles {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -7735,6 +7748,18 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.Recall = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return wrongWireType("UseOwnBundles", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.UseOwnBundles = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
