@@ -8,6 +8,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // looksMax bounds the work for one group: so often a search looks whether a shape fits a node before it takes what it has. That is a few
@@ -83,7 +84,7 @@ func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
 		}
 		p.spots = append(p.spots, s)
 	}
-	slices.SortFunc(p.spots, p.compare)
+	smallsort.Func(p.spots, p.compare)
 	p.room = make([]int64, len(p.spots)*len(has))
 	for i := range p.spots {
 		for column, col := range has {

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/mobula-dev/mobula/internal/accelerator"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // Unit is one CPU, one GPU or one of a custom resource in fixed-point numbers. Memory is counted in bytes.
@@ -289,7 +290,7 @@ func (s *Set) collect(r Request, names []string) []need {
 		}
 		add(c, r.Custom[name])
 	}
-	slices.SortFunc(needs, func(a, b need) int { return int(a.column) - int(b.column) })
+	smallsort.Func(needs, func(a, b need) int { return int(a.column) - int(b.column) })
 	return needs
 }
 

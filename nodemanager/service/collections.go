@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // sortedIDs returns the keys of m in order, so that behaviour does not depend on the map's order.
@@ -13,7 +14,7 @@ func sortedIDs[K id.Actor | id.Worker, V any](m map[K]V) []K {
 	for k := range m {
 		keys = append(keys, k)
 	}
-	slices.SortFunc(keys, func(a, b K) int { return bytes.Compare(a[:], b[:]) })
+	smallsort.Func(keys, func(a, b K) int { return bytes.Compare(a[:], b[:]) })
 	return keys
 }
 
