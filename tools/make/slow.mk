@@ -149,9 +149,9 @@ llm-test-%: python ## Start a framework for language models on two nodes with de
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
 	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m slow tests/ray_clients
 
-ray-conformance-%: $(RAY_NEEDS) ## Run half of the conformance suite on real Ray. % is 1 or 2.
+ray-conformance-%: $(RAY_NEEDS) ## Run a quarter of the conformance suite on real Ray. % is 1 to 4.
 	@CONFORMANCE_BACKEND=ray $(PYTHON_WITH_RAY) $(PYTEST) -c /dev/null --rootdir clients/python --timeout 300 \
-	  $(or $(shell ls clients/python/tests/conformance/test_*.py | awk 'NR % 2 + 1 == "$*"'),$(error there is no target $@))
+	  $(or $(shell ls clients/python/tests/conformance/test_*.py | awk 'NR % 4 + 1 == "$*"'),$(error there is no target $@))
 
 .PHONY: typescript-long
 typescript-long: python typescript ## Install the npm package from a git URL, and beside other versions of its dependencies.

@@ -224,6 +224,8 @@ def test_register_serializer():
 def test_inspect_serializability():
     import threading
 
+    from .conftest import BACKEND
+
     assert ray.util.inspect_serializability([1])[0] is True
     lock = threading.Lock()
 
@@ -232,7 +234,8 @@ def test_inspect_serializability():
 
     ok, failures = ray.util.inspect_serializability(f, name="f")
     assert ok is False
-    assert [(failure.name, failure.obj) for failure in failures] == [("lock", lock)]
+    [failure] = failures
+    assert (failure.name if BACKEND == "mobula" else failure.path[-1], failure.obj) == ("lock", lock)  # Ray has dropped the name.
 
 
 def test_protobuf_messages(identity):

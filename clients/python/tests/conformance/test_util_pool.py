@@ -118,6 +118,7 @@ def test_processes_give_the_results_that_are_ready(processes, tmp_path):
     assert next(results) == path
 
 
+@pytest.mark.mobula_only("Ray gives the callback the results in the order in which they finish")
 def test_processes_callbacks(processes):
     seen = []
     processes.apply_async(square, (2,), callback=seen.append).get(timeout=60)
