@@ -74,6 +74,8 @@ type placementGroup struct {
 	detached    bool   // the group outlives its job
 	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
 
+	outlivesDriver bool // the group may have been created by work that outlives the driver
+
 	// The fields below are set if a peer owns the group and has reserved some of its bundles on this node.
 	partial  bool
 	from     *link                      // the link to the owner
@@ -127,6 +129,7 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 		State: mobulav1.PlacementGroupInfo_STATE_PENDING,
 	}
 	p.partial, p.from = s.link != nil, s.link
+	p.outlivesDriver = s.worker != nil && (s.worker.OutlivesDriver(&s.job.Job, nil) || len(s.worker.Actors()) == 0 && s.job.HasDetached())
 	pg.byID[p.id] = p
 	pg.reportToDriverNode(p)
 	pg.detached.save(p)
@@ -343,6 +346,22 @@ func (pg *placementGroups) removeAllOf(j *job) {
 		if p.job == j && !p.detached {
 			pg.remove(p)
 			delete(pg.byID, p.id)
+		}
+	}
+}
+
+// removeWithDriver removes the groups of a job whose driver has exited, while detached actors keep the job running. A group stays if such an
+// actor runs in it.
+func (pg *placementGroups) removeWithDriver(j *job) {
+	used := make(map[*placementGroup]bool)
+	for a := range pg.actors.values() {
+		if a.OutlivesDriver() && a.State() != lifecycle.Dead {
+			used[a.tmpl.group] = true
+		}
+	}
+	for _, p := range pg.byID {
+		if p.job == j && !p.detached && !p.partial && !p.outlivesDriver && !used[p] {
+			pg.remove(p)
 		}
 	}
 }

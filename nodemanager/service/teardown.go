@@ -30,6 +30,7 @@ func (n *Node) stopUndetached(j *job) {
 	// The owner of a remote actor decides whether it stops. Until then, the job's detached actors may call it.
 	actors := slices.DeleteFunc(n.actors.ofJob(j), (*lifecycle.Actor).Remote)
 	n.lifecycle.JobDetached(&j.Job, actors, tasks, n.loop.now())
+	n.groups.removeWithDriver(j)
 }
 
 // endJob stops and frees everything that a job has on this node.

@@ -198,3 +198,33 @@ def test_a_detached_group_keeps_its_selectors_when_its_owner_leaves(cluster, nod
     assert placed(group) == [nodes["a"].node_id, replacement.node_id]
     remove_placement_group(group)
     cluster.remove_node(replacement, allow_graceful=True)
+
+
+LEAVES_DETACHED_ACTOR = """
+import pickle, sys
+import mobula
+from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy as InGroup
+
+def create():
+    group = mobula.util.placement_group([{"GPU": 0.25}] * 2, "STRICT_SPREAD")
+    assert group.wait(60)
+    return group
+
+@mobula.remote(num_cpus=0, lifetime="detached")
+class Detached:
+    def create(self):
+        return create()
+
+mobula.init(sys.argv[1], namespace="left", log_to_driver=False)
+unused, occupied = create(), create()
+actor = Detached.options(name="actor", scheduling_strategy=InGroup(occupied)).remote()
+print(pickle.dumps([unused, occupied, mobula.get(actor.create.remote())]).hex())
+"""
+
+
+def test_a_detached_actor_keeps_only_the_groups_that_it_runs_in_or_has_created(nodes):
+    printed = subprocess.check_output([sys.executable, "-c", LEAVES_DETACHED_ACTOR, nodes["head"].directory], text=True, timeout=120)
+    groups = pickle.loads(bytes.fromhex(printed))
+    eventually(lambda: [placement_group_table(group)["state"] for group in groups] == ["REMOVED", "CREATED", "CREATED"])
+    eventually(lambda: mobula.available_resources()["GPU"] == mobula.cluster_resources()["GPU"] - 1)
+    mobula.kill(mobula.get_actor("actor", namespace="left"))
