@@ -58,6 +58,17 @@ CONTINUOUS = PPO | {"gamma": 0.9, "normalize_actions": False, "clip_actions": Tr
 RANDOM_RETURN = {"CartPole-v1": 22, "Pendulum-v1": -1200}
 
 
+@pytest.fixture(autouse=True)
+def one_thread():
+    """With these small networks, torch's threads mostly wait for each other, which takes very long on a busy machine."""
+    import torch
+
+    before = torch.get_num_threads()
+    torch.set_num_threads(1)
+    yield
+    torch.set_num_threads(before)
+
+
 def our_episodes(name, settings, env, steps, seed):
     episodes = []
     config = rl.algorithm_class(name).get_default_config().training(**settings, seed=seed, num_env_runners=0, num_envs_per_env_runner=8)
