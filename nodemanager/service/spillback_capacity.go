@@ -121,25 +121,27 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		return nil
 	}
 	for t, number := range l.numbers {
-		if p := l.capacity[t]; number == m.GetTemplate() && p != nil {
-			p.total, p.concurrent, p.asked, p.reported = m.GetTasks(), m.GetConcurrent(), false, true
-			if m.GetUseOwnBundles() && (!t.routing.usesOwnBundles || t.group == nil) {
-				t.routing.usesOwnBundles = true
-				sb.reclassify(t)
-			}
-			if e := m.GetRefusal(); e != nil {
-				sb.onRefused(l, t, e)
-				sb.forwardNext(t)
-			} else if p.total <= p.taken {
-				p.next = sb.loop.now() + requestPause(t.job)
-			} else {
-				sb.refill(l, t)
-			}
-			if m.GetOverdue() {
-				sb.onOverdue(l, t)
-			}
-			break
+		p := l.capacity[t]
+		if number != m.GetTemplate() || p == nil {
+			continue
 		}
+		p.total, p.concurrent, p.asked, p.reported = m.GetTasks(), m.GetConcurrent(), false, true
+		if m.GetUseOwnBundles() && (!t.routing.usesOwnBundles || t.group == nil) {
+			t.routing.usesOwnBundles = true
+			sb.reclassify(t)
+		}
+		if e := m.GetRefusal(); e != nil {
+			sb.onRefused(l, t, e)
+			sb.forwardNext(t)
+		} else if p.total <= p.taken {
+			p.next = sb.loop.now() + requestPause(t.job)
+		} else {
+			sb.refill(l, t)
+		}
+		if m.GetOverdue() {
+			sb.onOverdue(l, t)
+		}
+		break
 	}
 	return nil
 }
