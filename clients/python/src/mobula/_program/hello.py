@@ -70,7 +70,7 @@ _SETTINGS = (
     "RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE",
 )  # fmt: skip
 """The variables that the workers of every driver get."""
-_PASSED_ON = ("MOBULA_CACHE_DIR", "VIRTUAL_ENV")
+_PASSED_ON = ("MOBULA_BUSY_POLL", "MOBULA_CACHE_DIR", "VIRTUAL_ENV")
 """The variables that workers also get from a driver on their node's machine."""
 
 
