@@ -26,6 +26,8 @@ def make_remote_hello(namespace: str | None, logs: bool) -> Any:
     )
     hello.worker_env.update({name: os.environ[name] for name in _SETTINGS if name in os.environ})
     hello.worker_env[preload.VARIABLE] = preload.used()
+    if preload.VARIABLE in os.environ:
+        hello.worker_env[preload.CHOICE_VARIABLE] = os.environ[preload.VARIABLE]
     hello.worker_env.update(preload.for_libraries())
     return hello
 
