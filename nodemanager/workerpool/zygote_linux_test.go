@@ -28,9 +28,6 @@ const envPython = "WORKERPOOL_TEST_PYTHON"
 const fakeWorker = `
 import json, os, random, signal, subprocess, sys, threading
 
-def set_up_imports():
-    pass
-
 def main(role):
     s = role.settings
     role.ready()
@@ -96,7 +93,7 @@ func pythonHome(t *testing.T) (python, home string) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{"_zygote.py", "_session/takeover.py", "_worker/preload.py", "_worker/fork_safety.py"} {
+	for _, name := range []string{"_zygote.py", "_session/takeover.py", "_worker/preload.py"} {
 		content, err := os.ReadFile(filepath.Join("..", "..", "clients", "python", "src", "mobula", name))
 		if err != nil {
 			t.Fatal(err)

@@ -9,8 +9,7 @@ from typing import Any
 
 import pytest
 
-from mobula import _machine
-from mobula.ray._private import utils
+from mobula.ray._private import _machine, utils
 
 MACHINES = json.loads((Path(__file__).parents[3] / "internal/machine/testdata/machines.json").read_text())
 

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
 import mobula
-from mobula._calls import slow_imports
 from mobula.data._engine.compute import ActorPoolStrategy
 from mobula.data._engine.parts import Work
 from mobula.data._engine.position import Position
@@ -55,17 +54,15 @@ class Workers(Protocol):
         ...
 
 
-def _remote_steps(imports: tuple[str, ...], options: Mapping[str, Any]) -> Any:
+def _remote_steps(options: Mapping[str, Any]) -> Any:
     remote: Any = mobula.remote
-    function = remote(**_AHEAD, **options)(run_steps)
-    function._code.imports = imports
-    return function
+    return remote(**_AHEAD, **options)(run_steps)
 
 
 @functools.lru_cache(maxsize=256)
-def _shared_remote_steps(imports: tuple[str, ...], /, **options: Any) -> Any:
+def _shared_remote_steps(**options: Any) -> Any:
     """Spares a program that runs a dataset in a loop the definition of a function for each run."""
-    return _remote_steps(imports, options)
+    return _remote_steps(options)
 
 
 class Tasks:
@@ -75,8 +72,7 @@ class Tasks:
         self.width = width
         self._steps = mobula.put(steps)
         plain = all(isinstance(value, str | int | float) for value in options.values())
-        imports = slow_imports.predict(steps)
-        self._function = _shared_remote_steps(imports, **options) if plain else _remote_steps(imports, options)
+        self._function = _shared_remote_steps(**options) if plain else _remote_steps(options)
         self._running: set[Stream] = set()
 
     def has_room(self) -> bool:
@@ -138,7 +134,6 @@ class Pool:
     def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int) -> None:
         remote: Any = mobula.remote
         self._class = remote(**{**_ACTOR_DEFAULTS, **options})(MapWorker)
-        self._class._code.imports = slow_imports.predict(steps)
         self._steps = mobula.put(steps)
         self._size_max = size_max
         self._depth = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))
