@@ -16,6 +16,9 @@ const (
 	activeFactor = 10
 )
 
+// MostlyPinned reports whether pinned objects fill more than half of the store. Such objects cannot be spilled.
+func (s *Store) MostlyPinned() bool { return s.totals.pinnedBytes > s.cfg.CapacityBytes/2 }
+
 // recallEmptySegments asks writers to give back their empty segments if a request is waiting. A writer normally keeps an empty segment
 // for its next object, to avoid allocating and clearing pages, but that pays only while there is space. Unlike garbage collection, a
 // recall costs clients nothing else, so it happens at once, and once per segment.

@@ -41,6 +41,9 @@ type Spec struct {
 	Kind Kind
 	// Env identifies the worker's environment: language, executable and variables. The scheduler only compares it.
 	Env string
+	// Imports identifies the slow imports for which a new worker waits. Classes share workers only if it is equal. If it is not empty, the
+	// class leaves the last start that MaxStarting allows to other classes.
+	Imports string
 	// Actor means that the task creates an actor.
 	Actor bool
 	// NoPipeline means that no task is pipelined behind another one in a lane.
@@ -240,7 +243,7 @@ func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 	c := &Class{spec: spec, job: j, claims: &s.claims, depth: 1, noPipeline: spec.Actor || spec.NoPipeline}
 	c.lanes.place, c.notFull.place = ofClass, notFull
-	c.group = j.group(spec.Kind, spec.Env, spec.Actor, spec.Shape.HasDevices())
+	c.group = j.group(spec.Kind, spec.Env, spec.Imports, spec.Actor, spec.Shape.HasDevices())
 	c.group.classes = append(c.group.classes, c)
 	c.ledgers = []*resource.Ledger{s.ledger}
 	if spec.Pool != nil {

@@ -131,7 +131,7 @@ func (c *Class) slot() slot {
 func (c *Class) startsInTurn(s *Scheduler, now int64) bool {
 	spare := min(1, len(s.claims.starting))
 	return now >= c.group.retryAt && s.starting+spare < s.cfg.MaxStarting && s.workers-s.blockedWorkers+1 < s.cfg.MaxWorkers &&
-		s.fits(c) && !s.reserve.forbids(s.ledger, c) && c.needsStart(s.cfg.MaxZeroResourceLanes)
+		!c.group.atStartLimit(s) && s.fits(c) && !s.reserve.forbids(s.ledger, c) && c.needsStart(s.cfg.MaxZeroResourceLanes)
 }
 
 // serveClaim gives a worker that has just become ready to the class for which it was started, if that class can still use it.

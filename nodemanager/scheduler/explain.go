@@ -112,7 +112,7 @@ func (s *Scheduler) explainQueued(e *Explanation, c *Class, now int64) {
 			e.NoWorker = fmt.Sprintf("%d starts failed, the next is in %s", g.failures, seconds(g.retryAt-now))
 		case s.atWorkerLimit():
 			e.NoWorker = fmt.Sprintf("the limit of %d workers is reached", s.cfg.MaxWorkers)
-		case s.starting >= s.cfg.MaxStarting:
+		case g.atStartLimit(s):
 			e.NoWorker = fmt.Sprintf("%d workers of other groups are starting", s.starting)
 		default:
 			e.NoWorker = "all workers are in use"

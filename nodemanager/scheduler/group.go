@@ -7,6 +7,7 @@ type group struct {
 	job      *Job
 	kind     Kind
 	env      string
+	imports  string
 	actors   bool // shared groups only: the worker hosts actors, not tasks
 	devices  bool // isolated groups only: each worker is bound to devices
 	classes  []*Class
@@ -26,14 +27,14 @@ func (g *group) links() *links[group] { return &g.unused }
 
 // group finds or creates a group. The search is linear because a job has few groups. Isolated actors need no separate group, because
 // their workers are stopped when they die.
-func (j *Job) group(kind Kind, env string, actors, devices bool) *group {
+func (j *Job) group(kind Kind, env, imports string, actors, devices bool) *group {
 	actors, devices = actors && kind == Shared, devices && kind == Isolated
 	for _, g := range j.groups {
-		if g.kind == kind && g.env == env && g.actors == actors && g.devices == devices {
+		if g.kind == kind && g.env == env && g.imports == imports && g.actors == actors && g.devices == devices {
 			return g
 		}
 	}
-	g := &group{job: j, kind: kind, env: env, actors: actors, devices: devices}
+	g := &group{job: j, kind: kind, env: env, imports: imports, actors: actors, devices: devices}
 	j.groups = append(j.groups, g)
 	return g
 }
@@ -123,6 +124,14 @@ func (c *Class) countFitting(limit int) int {
 // atWorkerLimit reports whether MaxWorkers forbids another worker.
 func (s *Scheduler) atWorkerLimit() bool { return s.workers-s.blockedWorkers >= s.cfg.MaxWorkers }
 
+// atStartLimit reports whether MaxStarting forbids the group another start. Workers that wait for imports must not delay all others.
+func (g *group) atStartLimit(s *Scheduler) bool {
+	if g.imports != "" {
+		return s.starting >= max(1, s.cfg.MaxStarting-1)
+	}
+	return s.starting >= s.cfg.MaxStarting
+}
+
 // start starts a worker of a group unless a limit or the backoff forbids it. When such an obstacle goes away, an event causes another
 // attempt.
 func (s *Scheduler) start(g *group, now int64) bool {
@@ -130,7 +139,7 @@ func (s *Scheduler) start(g *group, now int64) bool {
 		s.wakeAt(g.retryAt)
 		return false
 	}
-	if s.atWorkerLimit() || s.starting >= s.cfg.MaxStarting {
+	if s.atWorkerLimit() || g.atStartLimit(s) {
 		return false
 	}
 	w := &Worker{group: g, round: g.round}
@@ -177,7 +186,7 @@ func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	if j.gone {
 		return
 	}
-	g := j.group(kind, env, false, false)
+	g := j.group(kind, env, "", false, false)
 	if kind == Shared {
 		n = 1
 		if g.shared != nil {

@@ -61,6 +61,9 @@ func (w *Worker) Kind() Kind { return w.group.kind }
 // Env returns the worker's Spec.Env.
 func (w *Worker) Env() string { return w.group.env }
 
+// Imports returns the worker's Spec.Imports.
+func (w *Worker) Imports() string { return w.group.imports }
+
 // State returns the name of the worker's state.
 func (w *Worker) State() string { return w.state.String() }
 

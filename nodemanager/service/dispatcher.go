@@ -184,7 +184,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 		Handle: t.Run, Lane: lane, Template: t.tmpl.number, TaskId: t.idBytes(), Attempt: t.Attempt(), Args: m.GetArgs(),
 		TimeoutNs: m.GetTimeoutNs(), Traceparent: m.GetTraceparent(), Tracestate: m.GetTracestate(), Keywords: m.GetKeywords(),
 		MayRunAgain: t.tmpl.retries != 0, QueuedNs: max(1, dp.loop.now()-t.Ready), Gpus: gpus, Resources: t.tmpl.assigned,
-		NeedsPermit: w.NeedsPermit(),
+		NeedsPermit: w.NeedsPermit(), Name: m.GetName(),
 	}
 	if t.actor() != nil {
 		e.ActorId, e.Incarnation = t.actor().id[:], t.Actor().Incarnation()

@@ -62,6 +62,7 @@ type finishedTask struct {
 	ofActor    bool
 	failed     bool
 	attempt    uint32
+	name       string // the display name
 	callSite   string
 	submitted  int64
 	argsReady  int64 // 0 if its arguments never became ready
@@ -93,7 +94,7 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 	}
 	*e = finishedTask{
 		id: t.id(), tmpl: t.tmpl, forwarded: t.forwardedHere(), attempt: t.Attempt(), callSite: t.from.callSite(t.first.CallSite),
-		submitted: t.submitted, argsReady: t.Ready, finished: th.loop.now(),
+		name: t.displayName(), submitted: t.submitted, argsReady: t.Ready, finished: th.loop.now(),
 	}
 	switch {
 	case last == nil:

@@ -85,6 +85,7 @@ type jobWorkers struct {
 	launchError  error                        // why the latest attempt to create a process failed, or nil
 	prestarted   bool                         // the job's first task has caused more workers to start
 	preloaded    bool                         // a task has succeeded, so preloading no longer delays the first result
+	plainStarts  int                          // how many workers were started without waiting for imports
 	peerWaits    bool                         // since limitWarner's last look, a peer has asked for capacity at the limit on workers
 }
 

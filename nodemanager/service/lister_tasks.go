@@ -113,7 +113,7 @@ func (t *task) state() mobulav1.TaskState {
 func (t *task) forwardedHere() bool { return t.from.link != nil }
 
 func (ls *lister) taskRow(t *task) *mobulav1.TaskInfo {
-	row := t.tmpl.row()
+	row := t.tmpl.row(t.displayName())
 	row.TaskId, row.State, row.Attempt = bytes.Clone(t.idBytes()), t.state(), t.Attempt()
 	row.SubmittedUnixNs, row.CallSite = ls.wall(t.submitted), t.from.callSite(t.first.CallSite)
 	if p := ls.running.get(t.parent); p != nil {
@@ -148,7 +148,7 @@ func (ls *lister) taskRow(t *task) *mobulav1.TaskInfo {
 }
 
 func (ls *lister) finishedTaskRow(e *finishedTask) *mobulav1.TaskInfo {
-	row := e.tmpl.row()
+	row := e.tmpl.row(e.name)
 	row.TaskId, row.State, row.Attempt = bytes.Clone(e.id[:]), e.state(), e.attempt
 	row.SubmittedUnixNs, row.EndedUnixNs, row.CallSite = ls.wall(e.submitted), ls.wall(e.finished), e.callSite
 	if e.argsReady > 0 {
@@ -174,10 +174,10 @@ func (ls *lister) finishedTaskRow(e *finishedTask) *mobulav1.TaskInfo {
 	return row
 }
 
-// row returns a row with the fields that all tasks of the template share. The row may refer to the options, because they never change.
-func (t *template) row() *mobulav1.TaskInfo {
+// row returns a row with a display name and the fields that all tasks of the template share. The row may refer to the options, because they never change.
+func (t *template) row(name string) *mobulav1.TaskInfo {
 	row := &mobulav1.TaskInfo{
-		JobId: bytes.Clone(t.job.id[:]), Function: t.name, Kind: t.kind, Name: t.options.GetName(), Labels: t.options.GetLabels(),
+		JobId: bytes.Clone(t.job.id[:]), Function: t.name, Kind: t.kind, Name: name, Labels: t.options.GetLabels(),
 		Language: t.language, Resources: t.resources(), RuntimeEnv: t.options.GetRuntimeEnv(),
 	}
 	if t.group != nil {

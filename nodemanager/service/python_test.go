@@ -95,6 +95,31 @@ func TestLargePackagesAreLoadedOnceTheFirstResultIsThere(t *testing.T) {
 	}
 }
 
+func TestTorchIsImportedInTheBackgroundOnlyAfterManyStarts(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver(inPythonHello, func(h *mobulav1.Hello) { h.WorkerEnv = map[string]string{envPreload: "numpy,torch"} })
+	wk := w.pythonWorker()
+	c := d.submit(d.template(aFunction, inPython))
+	wk.done(wk.executes(c), "result")
+	d.result(c, 0)
+	w.locked(func(n *Node) {
+		j := n.workers.get(wk.process.spec.Worker).job
+		start := func(imports string) bool {
+			spec := n.workers.workerSpec(j, "", true)
+			addImports(&spec, j, imports)
+			return len(spec.Preload) > 0
+		}
+		early := start("")
+		for range 2 * n.workers.cpus {
+			start("")
+		}
+		if late, waiting := start(""), start("torch"); early || !late || waiting {
+			t.Errorf("preloading for an early worker: %t, a late one: %t, one that waits for torch: %t", early, late, waiting)
+		}
+	})
+}
+
 func TestAPythonDriverNamesItsInterpreter(t *testing.T) {
 	t.Parallel()
 	w := open(t)

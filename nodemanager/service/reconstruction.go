@@ -177,6 +177,7 @@ func (rs *reconstructor) resubmit(t *task) *task {
 	run.raw, run.refs, run.Args = lineage.Spec, slices.Clone(lineage.Refs), lineage.Args
 	run.Sched.Record = run
 	run.Init(&t.tmpl.lifecycle)
+	run.extend().name = t.displayName()
 	run.SetAttempt(lineage.Attempt)
 	run.OutlivesDriver = t.OutlivesDriver
 	run.extend().recovery = t.recovery()

@@ -237,6 +237,10 @@ func TestFramesThatBreakTheRulesEndTheSession(t *testing.T) {
 		"short task id": func(d *peer) {
 			d.send(&mobulav1.Submit{Sequence: 1, Template: d.template(aFunction), TaskId: make([]byte, 15)})
 		},
+		"long task name": func(d *peer) {
+			d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Name = strings.Repeat("x", 257) })
+		},
+		"task name not in UTF-8": func(d *peer) { d.submit(d.template(aFunction), func(m *mobulav1.Submit) { m.Name = "\xff" }) },
 		"short object id in put": func(d *peer) { d.send(&mobulav1.Put{ObjectId: make([]byte, 19), Value: value("x")}) },
 		"half an id in hold":     func(d *peer) { d.send(&mobulav1.Hold{ObjectIds: make([]byte, 30)}) },
 		"half an id in release":  func(d *peer) { d.send(&mobulav1.Release{ObjectIds: make([]byte, 30)}) },

@@ -233,7 +233,7 @@ func (sd *storeDriver) locateFor(s *session, o *ownership.Object, p *objectstore
 	if p.File && !canRead(s, p) {
 		return errorvalue.Encode(unreadable(o.ID, p.State)), true
 	}
-	return placed(o.Value(), p.Block), true
+	return placed(o.Value(), p.Block, sd.store.MostlyPinned()), true
 }
 
 // canRead reports whether a session can read a spilled value.
@@ -265,8 +265,8 @@ func (sd *storeDriver) shareSegment(s *session, p *objectstore.Placement) bool {
 }
 
 // placed returns an encoded value with its location in the store.
-func placed(v *ownership.Value, b segment.Block) []byte {
-	return appendTo(v.Encoded, &mobulav1.Value{Block: &mobulav1.Block{Segment: b.Segment, Offset: b.Offset, Size: b.Size}})
+func placed(v *ownership.Value, b segment.Block, preferCopy bool) []byte {
+	return appendTo(v.Encoded, &mobulav1.Value{Block: &mobulav1.Block{Segment: b.Segment, Offset: b.Offset, Size: b.Size, PreferCopy: preferCopy}})
 }
 
 // appendTo returns a copy of an encoded value with the fields of place appended.

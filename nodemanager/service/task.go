@@ -30,6 +30,7 @@ type task struct {
 type extras struct {
 	lifecycle.Extra
 	more             []ownership.Object  // the results after the first
+	name             string              // the display name from the Submit frame
 	timer            *time.Timer         // the timer of the deadline or of the cancellation's grace period, or nil
 	waitTicks        int                 // how many ticks of the deadlock detector the task has been blocked
 	awaited          []*mobulav1.Awaited // the objects for which the task is blocked, once its client has reported them
@@ -39,6 +40,14 @@ type extras struct {
 
 	recovery *reconstruction.Task         // shared by a task and its reconstructions; nil until a result is remote or lost
 	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
+}
+
+// displayName returns the name that the user gave the task, or an empty string.
+func (t *task) displayName() string {
+	if t.Extra != nil && t.extend().name != "" {
+		return t.extend().name
+	}
+	return t.tmpl.options.GetName()
 }
 
 // newExtras is not inlined, because its many copies would enlarge every user's program.

@@ -2,7 +2,9 @@ package service
 
 import (
 	"fmt"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -102,6 +104,9 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	tmpl := s.template(m.GetTemplate())
 	if tmpl == nil {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
+	}
+	if name := m.GetName(); len(name) > ts.limits.name || !utf8.ValidString(name) {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("a task's name of %d bytes is not UTF-8 of at most %d bytes", len(name), ts.limits.name)}
 	}
 	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m.GetSequence()) { // A stream is never shared, because its items would have to be sent again.
 		return nil
@@ -225,6 +230,9 @@ func (ts *taskTable) abort(t *task) {
 
 // start holds a task's arguments, and passes the task to the scheduler or to its actor.
 func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
+	if m.GetName() != "" {
+		t.extend().name = strings.Clone(m.GetName()) // The history must not keep the whole spec alive.
+	}
 	if t.tmpl.refused != nil {
 		ts.fail(t, t.tmpl.refused)
 		return

@@ -53,7 +53,7 @@ func (tt *taskTracer) queueSpan(t *task, traceparent, tracestate string) *teleme
 	*s = telemetry.Span{
 		Op: telemetry.Queue, Traceparent: traceparent, Tracestate: tracestate, Start: start + t.submitted, ArgsReady: start + t.Ready, End: start + tt.loop.now(),
 		Attributes: telemetry.Attributes{
-			Function: t.tmpl.name, Name: t.tmpl.options.GetName(), Task: t.id(), Job: t.tmpl.job.id, Attempt: t.Attempt(),
+			Function: t.tmpl.name, Name: t.displayName(), Task: t.id(), Job: t.tmpl.job.id, Attempt: t.Attempt(),
 			CallSite: t.from.callSite(t.first.CallSite),
 		},
 	}

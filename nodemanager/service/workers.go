@@ -66,6 +66,7 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 	wt.byID[w.id] = w
 	spec := wt.workerSpec(j, sw.Env(), w.isolated)
 	spec.Worker = w.id
+	addImports(&spec, j, sw.Imports())
 	var err error
 	w.gpus, err = restrictDevices(spec.Env, wt.cfg.GPUVariable, deviceGrants(w, wt.sched.Ledger(), spec.Env))
 	wt.loop.goBackground(func() {

@@ -22,6 +22,10 @@ const (
 	envOwnThreads = "MOBULA_OWN_THREADS"
 	// envPreload names the large packages that a Python driver uses. Only zygotes get it.
 	envPreload = "MOBULA_PRELOAD"
+	// envChurn is set by a Python driver whose libraries start many workers.
+	envChurn = "MOBULA_CHURN"
+	// importsMax limits the packages of a template, because each has a zygote. importBytesMax limits the length of a name.
+	importsMax, importBytesMax = 16, 256
 )
 
 // workerSpec says how a worker of a job is started. The caller adds the worker's id.
@@ -52,7 +56,7 @@ func (wt *workerTable) workerSpec(j *job, env string, isolated bool) workerpool.
 		// -P keeps the working directory off the module path until the worker has imported what it needs. Otherwise a user's random.py would replace
 		// the standard module.
 		spec.Path, spec.Args, spec.Fork = args[0], slices.Concat(args, []string{"-P", "-m", "mobula._zygote"}), true
-		if preload != "" && j.workers.preloaded {
+		if preload != "" && j.workers.preloaded && !wt.defersPreload(j, preload) {
 			spec.Preload = map[string]string{envPreload: preload}
 		}
 		r := j.runtimeOf(env)
@@ -140,6 +144,35 @@ func (wt *workerTable) preload(j *job) {
 		_, _ = restrictDevices(spec.Env, wt.cfg.GPUVariable, nil) // It cannot fail without devices.
 		wt.pool.Preload(spec)
 	}
+}
+
+// defersPreload reports whether it is too early to import a list of packages in the background. Code that is known to need torch has its own
+// zygote. For other code, a second import of torch is worthwhile only when the job has started many more workers than the node has CPUs.
+func (wt *workerTable) defersPreload(j *job, packages string) bool {
+	return strings.Contains(","+packages+",", ",torch,") && j.workers.env[envChurn] == "" && j.workers.plainStarts < 2*wt.cpus+2
+}
+
+// importsKey returns the value of scheduler.Spec.Imports for a template. A malformed list is ignored.
+func importsKey(t *template) string {
+	names := t.frame.GetImports()
+	if t.language != mobulav1.Language_LANGUAGE_PYTHON || len(names) > importsMax {
+		return ""
+	}
+	for _, name := range names {
+		if name == "" || len(name) > importBytesMax || strings.ContainsAny(name, ",\x00") {
+			return ""
+		}
+	}
+	return strings.Join(names, ",")
+}
+
+// addImports makes a worker wait for the packages in a result of importsKey, or counts it if there are none.
+func addImports(spec *workerpool.Spec, j *job, key string) {
+	if key == "" {
+		j.workers.plainStarts++
+		return
+	}
+	spec.Imports, spec.Preload = strings.Split(key, ","), nil
 }
 
 // prestartMax limits how many workers are started before they are needed.

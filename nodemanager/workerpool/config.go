@@ -119,6 +119,8 @@ type Spec struct {
 	// preloaded zygote imports more, so it may take long to become ready. It is started with the second worker. Once it is ready, new
 	// workers are forked from it, and the first zygote exits after its last worker.
 	Preload map[string]string
+	// Imports lists slow packages. The worker waits for a zygote that has imported them in this order. It has no effect without Fork.
+	Imports []string
 }
 
 // withheldEnv lists the variables that workers never inherit from their node. A job may still set them.
@@ -132,7 +134,7 @@ var withheldEnv = []string{
 	// Mobula sets these for one process or one job. A node has them if a task or a Ray program started it.
 	"MOBULA_CHURN", "MOBULA_DRIVER_PATH", "MOBULA_LOGGING", "MOBULA_OWN_THREADS", "MOBULA_PRELOAD", "MOBULA_RAY", "MOBULA_READY_FD",
 	"MOBULA_REMOTE_DRIVER", "MOBULA_RUNTIME_DIR", "MOBULA_RUNTIME_ENV", "MOBULA_RUNTIME_ENV_ONLY", "MOBULA_RUNTIME_PATH", "MOBULA_RUNTIME_USES",
-	"MOBULA_TRACING_HOOK", "MOBULA_WARM", "MOBULA_WORKER_DEVICES", "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE",
+	"MOBULA_TRACING_HOOK", "MOBULA_WARM", "MOBULA_WORKER_DEVICES", "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE", "MOBULA_DRIVER_PRELOAD",
 }
 
 // DefaultInheritEnv returns the pattern for the node's whole environment. Cloud SDKs, NCCL and batch systems are configured by the variables of

@@ -45,6 +45,10 @@
 // it. No worker waits for it: workers are forked from the first zygote until the second replaces it. If the second zygote fails to
 // start, it is not tried again.
 //
+// Workers do wait for Spec.Imports. Each of its packages has a zygote, which is forked from the zygote of the previous package by a request
+// with "import". Lists with the same beginning therefore share those imports, and a zygote that has workers never runs a slow import. If an
+// import makes forks unsafe, the new zygote refuses its role, and its parent is used instead.
+//
 // # Locks
 //
 //   - Pool.mu guards the pool's tables and is never held during a callback.

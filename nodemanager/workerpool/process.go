@@ -78,7 +78,7 @@ func (p *Pool) launch(ctx context.Context, spec Spec) (*Process, error) {
 		case err != nil:
 			return nil, err
 		}
-		pr, err := p.forkFromZygote(ctx, z, spec)
+		pr, err := p.forkFromZygote(ctx, z, spec, "")
 		z.release()
 		if err != nil && p.isClosed() {
 			return nil, ErrClosed // Close killed the zygote
@@ -96,12 +96,16 @@ func (p *Pool) exec(ctx context.Context, spec Spec, kind takeover.Kind) (*Proces
 	return p.spawn(spec, kind, func(pr *Process, writers [2]*os.File) error { return p.fork(ctx, pr, spec, writers) })
 }
 
-// forkFromZygote asks a zygote to fork the process.
-func (p *Pool) forkFromZygote(ctx context.Context, z *zygote, spec Spec) (*Process, error) {
-	return p.spawn(spec, takeover.KindWorker, func(pr *Process, writers [2]*os.File) (err error) {
+// forkFromZygote asks a zygote to fork a worker or, if imports names a package, another zygote that imports it.
+func (p *Pool) forkFromZygote(ctx context.Context, z *zygote, spec Spec, imports string) (*Process, error) {
+	kind := takeover.KindWorker
+	if imports != "" {
+		kind = takeover.KindZygote
+	}
+	return p.spawn(spec, kind, func(pr *Process, writers [2]*os.File) (err error) {
 		pr.started = time.Now()
 		files := [3]*os.File{pr.starter.File(), writers[0], writers[1]}
-		if pr.forked, err = z.fork(ctx, spec.Worker, pr.starter.Proof(), p.mark(spec.Worker), files); err == nil {
+		if pr.forked, err = z.fork(ctx, spec.Worker, pr.starter.Proof(), p.mark(spec.Worker), imports, files); err == nil {
 			pr.pid = pr.forked.pid
 		}
 		return err

@@ -26,20 +26,27 @@ const (
 	zygotesIdle = 1
 	// preloadTimeout is how long a preloaded zygote may take to become ready. It is long because that zygote gets only idle CPU time.
 	preloadTimeout = 10 * time.Minute
+	// importTimeout is how long workers wait for the import of one package. It allows for a cold network file system.
+	importTimeout = 5 * time.Minute
+	// importersIdle replaces zygotesIdle for the zygotes of Spec.Imports, which take seconds to start again.
+	importersIdle = 4
 )
 
 // zygoteSlot tracks the successive zygotes for the workers of one job with the same program and environment.
 type zygoteSlot struct {
 	job       id.Job
 	key       string
+	imports   string    // the package of Spec.Imports that its zygotes add; empty if they are started by exec
 	loop      crashLoop // guarded by Pool.mu, like the fields below
 	zygote    *zygote   // the current zygote, or nil
 	preloaded *zygote   // the zygote with Spec.Preload; never reset, so that only one is started
+	refused   bool      // the import has failed, and is not tried again
 }
 
 // zygote is a process that forks workers. The package comment describes its protocol.
 type zygote struct {
 	worker id.Worker // identifies the zygote among the pool's processes
+	parent *zygote   // the zygote that forks it; nil if it is started by exec
 
 	up     chan struct{} // closed when its takeover has succeeded or failed
 	proc   *Process      // set before up is closed, if the process started; guarded by Pool.mu until then
@@ -110,6 +117,14 @@ func (p *Pool) awaitZygote(ctx context.Context, spec Spec) (*zygote, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := z.await(ctx); err != nil {
+		return nil, err
+	}
+	return p.awaitImports(ctx, z, spec)
+}
+
+// await waits until a claimed zygote is ready. If it returns an error, it has released the claim.
+func (z *zygote) await(ctx context.Context) (err error) {
 	select {
 	case <-z.up:
 		err = z.failed
@@ -118,9 +133,8 @@ func (p *Pool) awaitZygote(ctx context.Context, spec Spec) (*zygote, error) {
 	}
 	if err != nil {
 		z.release()
-		return nil, err
 	}
-	return z, nil
+	return err
 }
 
 // release drops a claim after the worker was forked or the fork has failed.
@@ -154,7 +168,7 @@ func (p *Pool) startZygote(spec Spec) (*zygote, error) {
 	}
 	z := p.newZygote(n)
 	z.claims = 1
-	p.trimIdleZygotes(spec.Job)
+	p.trimIdleZygotes(spec.Job, false)
 	n.zygote = z
 	p.watchers.Add(1)
 	go p.runZygote(n, z, spec)
@@ -184,15 +198,20 @@ func (z *zygote) claim() {
 	}
 }
 
-// trimIdleZygotes kills the job's longest-idle zygotes if more than zygotesIdle are idle. mu must be held.
-func (p *Pool) trimIdleZygotes(job id.Job) {
+// trimIdleZygotes kills the job's longest-idle zygotes if too many are idle. It looks either at the zygotes of Spec.Imports or at the others.
+// mu must be held.
+func (p *Pool) trimIdleZygotes(job id.Job, importers bool) {
+	keep := zygotesIdle
+	if importers {
+		keep = importersIdle
+	}
 	type rest struct {
 		zygote *zygote
 		since  time.Time
 	}
 	var idle []*rest
 	for _, n := range p.zygoteSlots {
-		if z := n.zygote; n.job == job && z != nil {
+		if z := n.zygote; n.job == job && z != nil && (z.parent != nil) == importers {
 			z.mu.Lock()
 			if !z.busy() {
 				idle = append(idle, &rest{z, z.idleSince})
@@ -201,7 +220,7 @@ func (p *Pool) trimIdleZygotes(job id.Job) {
 		}
 	}
 	slices.SortFunc(idle, func(a, b *rest) int { return a.since.Compare(b.since) })
-	for _, r := range idle[:max(0, len(idle)-zygotesIdle)] {
+	for _, r := range idle[:max(0, len(idle)-keep)] {
 		p.watchers.Go(r.zygote.expire)
 	}
 }
@@ -226,14 +245,14 @@ func (p *Pool) expire(n *zygoteSlot, z *zygote) {
 func (p *Pool) runZygote(n *zygoteSlot, z *zygote, spec Spec) {
 	defer p.watchers.Done()
 	spec.Worker, spec.LogName = z.worker, ""
-	pr, err := p.exec(context.Background(), spec, takeover.KindZygote)
+	pr, err := p.launchZygote(n, z, spec)
 	if err != nil {
 		p.zygoteExited(n, z, ExitReason{}, fmt.Errorf("start zygote: %w", err))
 		return
 	}
 	p.mu.Lock()
 	z.proc = pr
-	unneeded := p.closed || n.preloaded == z && p.zygoteSlots[n.key] != n // The job may have finished before the process existed.
+	unneeded := p.closed || (n.preloaded == z || z.parent != nil) && p.zygoteSlots[n.key] != n // The job may have finished before the process existed.
 	p.mu.Unlock()
 	if unneeded {
 		_ = pr.kill(CauseShutdown) // It is not reaped yet, so the PID is valid.
@@ -268,6 +287,11 @@ func (p *Pool) zygoteExited(n *zygoteSlot, z *zygote, reason ExitReason, failed 
 	}
 	delete(p.zygotes, z.worker)
 	switch {
+	case z.parent != nil && failed != nil:
+		n.refused = reason.Cause != CauseZygote
+		if !p.closed && p.zygoteSlots[n.key] == n {
+			p.cfg.Logger.Info("a package was not preloaded, so workers import it themselves", "job", n.job, "package", n.imports, "error", failed)
+		}
 	case n.preloaded == z && failed != nil:
 		p.cfg.Logger.Info("the preloaded zygote did not start, so workers import large packages themselves", "job", n.job, "error", failed)
 	case failed != nil || reason.crash():
@@ -298,8 +322,11 @@ func (p *Pool) retireZygotes(job id.Job) (unneeded []*Process) {
 			continue
 		}
 		delete(p.zygoteSlots, key)
-		if n.zygote != nil {
-			n.zygote.retire()
+		if z := n.zygote; z != nil {
+			z.retire()
+			if z.parent != nil && z.proc != nil && z.starting() {
+				unneeded = append(unneeded, z.proc)
+			}
 		}
 		if h := n.preloaded; h != nil && h != n.zygote && h.proc != nil {
 			unneeded = append(unneeded, h.proc)
@@ -332,8 +359,9 @@ func (z *zygote) onIdle() {
 	z.idle = time.AfterFunc(wait, z.expire)
 }
 
-// fork asks the zygote for a worker with these descriptors: role connection, standard output and standard error.
-func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark string, files [3]*os.File) (*forked, error) {
+// fork asks the zygote for a worker with these descriptors: role connection, standard output and standard error. If imports
+// names a package, the process becomes a zygote instead.
+func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark, imports string, files [3]*os.File) (*forked, error) {
 	answer := make(chan forkAnswer, 1)
 	z.mu.Lock()
 	z.answers[worker] = answer
@@ -343,7 +371,7 @@ func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark string,
 		delete(z.answers, worker)
 		z.mu.Unlock()
 	}()
-	if err := z.write(zygoteMessage{Op: opFork, Worker: worker.String(), Proof: proof, Mark: mark}, files[:]); err != nil {
+	if err := z.write(zygoteMessage{Op: opFork, Worker: worker.String(), Proof: proof, Mark: mark, Import: imports}, files[:]); err != nil {
 		return nil, z.explain(ctx, fmt.Errorf("ask zygote for a worker: %w", err))
 	}
 	late := time.NewTimer(forkTimeout)

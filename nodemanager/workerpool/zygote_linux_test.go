@@ -28,6 +28,9 @@ const envPython = "WORKERPOOL_TEST_PYTHON"
 const fakeWorker = `
 import json, os, random, signal, subprocess, sys, threading
 
+def set_up_imports():
+    pass
+
 def main(role):
     s = role.settings
     role.ready()
@@ -93,7 +96,7 @@ func pythonHome(t *testing.T) (python, home string) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{"_zygote.py", "_session/takeover.py", "_worker/preload.py"} {
+	for _, name := range []string{"_zygote.py", "_session/takeover.py", "_worker/preload.py", "_worker/fork_safety.py"} {
 		content, err := os.ReadFile(filepath.Join("..", "..", "clients", "python", "src", "mobula", name))
 		if err != nil {
 			t.Fatal(err)

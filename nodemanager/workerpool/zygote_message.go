@@ -37,6 +37,8 @@ type zygoteMessage struct {
 	Proof string `json:"proof,omitempty"`
 	// Mark is the value of guard.EnvMark for the worker and its subprocesses. It is set in fork.
 	Mark string `json:"mark,omitempty"`
+	// Import is a package. If it is set in fork, the child imports the package and takes over the role of a zygote.
+	Import string `json:"import,omitempty"`
 	// PID is the worker's process id. It is set in forked, exited and reap.
 	PID int `json:"pid,omitempty"`
 	// Status is the wait(2) status. It is set in exited.

@@ -9,6 +9,11 @@ bench: build ## Run the benchmark; BENCH_JSON=file also writes its results there
 	@echo "==> tests/bench"
 	@go run ./tests/bench -mobula bin/mobula $(if $(BENCH_JSON),-json $(BENCH_JSON)) $(BENCH_FLAGS)
 
+.PHONY: bench-ai
+bench-ai: python .venv-libraries/built ## Measure tensors, torch workers and other work of AI programs, beside peers. It also takes BENCH_JSON.
+	@echo "==> tests/bench/ai"
+	@.venv-libraries/bin/python tests/bench/ai/run.py $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
+
 .PHONY: bench-autoscaler
 bench-autoscaler: python ## Measure the time from new demand to a task on a new local node, and the time of a decision.
 	@echo "==> tests/bench/autoscaler.py"
@@ -21,10 +26,20 @@ bench-dashboard: python ## Measure the CPU time and the memory that an open page
 	@echo "==> tests/bench/dashboard.py"
 	@.venv/bin/python tests/bench/dashboard.py $(BENCH_FLAGS)
 
+.PHONY: bench-embedding
+bench-embedding: python ## Embed 5,000 texts from a cold start with Data, Ray Data, Daft and a plain loop.
+	@echo "==> tests/bench/libraries/embedding.py"
+	@.venv/bin/python tests/bench/libraries/embedding.py $(BENCH_FLAGS)
+
 .PHONY: bench-libraries
 bench-libraries: python .venv-libraries/built ## Run the benchmark of the libraries beside their peers, which are installed into .venv-ray-libraries.
 	@echo "==> tests/bench/libraries"
 	@.venv-libraries/bin/python tests/bench/libraries/run.py $(BENCH_FLAGS)
+
+.PHONY: bench-polling
+bench-polling: python ## Measure what busy polling gains on an idle machine, and what it costs on a busy machine.
+	@echo "==> tests/bench/polling.py"
+	@.venv/bin/python tests/bench/polling.py $(BENCH_FLAGS)
 
 .PHONY: bench-python
 bench-python: python ## Run the Python benchmark on Mobula and on Ray in turn; Ray is installed into .venv-ray. It also takes BENCH_JSON.
@@ -65,6 +80,6 @@ bench-typescript: python typescript ## Measure calls from Node.js, and from Pyth
 	@PYTHONPATH=clients/typescript/build/stubs .venv/bin/python tests/bench/typed_calls.py clients/typescript/build/actors
 
 .PHONY: bench-workloads
-bench-workloads: python ## Measure tasks that do work, on Mobula, Ray, Dask and multiprocessing. BENCH_FLAGS=--readme prints the README's table.
+bench-workloads: python ## Measure tasks that do work, on Mobula, Ray, Dask, Frisky and multiprocessing. BENCH_FLAGS=--readme prints the README's table.
 	@echo "==> tests/bench/workloads"
 	@.venv/bin/python tests/bench/workloads/run.py $(BENCH_FLAGS)

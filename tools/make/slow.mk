@@ -107,7 +107,7 @@ pure-python-test: python typescript ## Run the Python tests without the C extens
 .PHONY: sanitizer-test
 sanitizer-test: python ## Run the tests of the C extension under AddressSanitizer. It needs gcc.
 	@$(WITH_BINARY) tools/sanitizer-test.sh $(PYTEST) $(PARALLEL) -m 'not slow and not check' \
-	  $(patsubst %,tests/test_%.py,fast fast_scalars msgpack wire session deferred_output batching actor_calls) \
+	  $(patsubst %,tests/test_%.py,fast fast_scalars msgpack wire poller session deferred_output batching actor_calls) \
 	  $(patsubst %,tests/conformance/test_%.py,tasks actors refs get_wait generators)
 
 .PHONY: dependencies-test

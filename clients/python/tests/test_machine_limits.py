@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from mobula.ray._private import _machine, utils
+from mobula import _machine
+from mobula.ray._private import utils
 
 MACHINES = json.loads((Path(__file__).parents[3] / "internal/machine/testdata/machines.json").read_text())
 

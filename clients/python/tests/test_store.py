@@ -139,10 +139,13 @@ def test_extents_give_each_page_to_one_object_and_find_the_first_room(steps):
 
 def test_long_copies_are_whole():
     import ctypes
+    from itertools import pairwise
 
     source = os.urandom((9 << 20) + 12_345)
     target = bytearray(len(source))
-    _store.copy(memoryview(target), ctypes.addressof((ctypes.c_char * len(target)).from_buffer(target)), source)
+    cuts = [0, 10, 300_000, 300_001, 7 << 20, 9 << 20, len(source)]
+    parts = [(start, source[start:end]) for start, end in pairwise(cuts)]
+    _store.copy_all(memoryview(target), ctypes.addressof((ctypes.c_char * len(target)).from_buffer(target)), parts)
     assert target == source
 
 

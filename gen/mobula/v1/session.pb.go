@@ -1194,8 +1194,10 @@ type Welcome struct {
 	Fences bool `protobuf:"varint,16,opt,name=fences,proto3" json:"fences,omitempty"`
 	// Whether the node applies Bundle.label_selector. An older node would ignore it, so a client must not send it to such a node.
 	BundleSelectors bool `protobuf:"varint,17,opt,name=bundle_selectors,json=bundleSelectors,proto3" json:"bundle_selectors,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the node applies Submit.name.
+	SubmitNames   bool `protobuf:"varint,18,opt,name=submit_names,json=submitNames,proto3" json:"submit_names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -1343,6 +1345,13 @@ func (x *Welcome) GetFences() bool {
 func (x *Welcome) GetBundleSelectors() bool {
 	if x != nil {
 		return x.BundleSelectors
+	}
+	return false
+}
+
+func (x *Welcome) GetSubmitNames() bool {
+	if x != nil {
+		return x.SubmitNames
 	}
 	return false
 }
@@ -1546,7 +1555,9 @@ type Submit struct {
 	// Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
 	Spared uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`
 	// Between nodes, for a call of a method: a number for the process that has made the call. Only calls with the same number keep their order.
-	Caller        uint32 `protobuf:"fixed32,20,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller uint32 `protobuf:"fixed32,20,opt,name=caller,proto3" json:"caller,omitempty"`
+	// Display name of the task, instead of the name in its template's options; at most Limits.name_bytes. See Welcome.submit_names.
+	Name          string `protobuf:"bytes,21,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1684,6 +1695,13 @@ func (x *Submit) GetCaller() uint32 {
 		return x.Caller
 	}
 	return 0
+}
+
+func (x *Submit) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // Put stores a client's value as an object.
@@ -4504,7 +4522,9 @@ type Execute struct {
 	Checkpoint *ResolvedArg `protobuf:"bytes,18,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// Whether the task must not run twice and waits behind another task. Before the worker starts the task, it writes all pending frames to the socket.
 	// It then needs a permit that has not expired (StartPermit).
-	NeedsPermit   bool `protobuf:"varint,19,opt,name=needs_permit,json=needsPermit,proto3" json:"needs_permit,omitempty"`
+	NeedsPermit bool `protobuf:"varint,19,opt,name=needs_permit,json=needsPermit,proto3" json:"needs_permit,omitempty"`
+	// Display name of the task, if its Submit has one.
+	Name          string `protobuf:"bytes,20,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4670,6 +4690,13 @@ func (x *Execute) GetNeedsPermit() bool {
 		return x.NeedsPermit
 	}
 	return false
+}
+
+func (x *Execute) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
@@ -5482,7 +5509,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\x9c\x04\n" +
+	"storeBytes\"\xbf\x04\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5503,7 +5530,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"cluster_id\x18\x0e \x01(\fR\tclusterId\x12\x18\n" +
 	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
 	"\x06fences\x18\x10 \x01(\bR\x06fences\x12)\n" +
-	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\"6\n" +
+	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\x12!\n" +
+	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +
@@ -5512,7 +5540,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\xba\x03\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\xce\x03\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -5532,7 +5560,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\bkeywords\x18\f \x03(\tR\bkeywords\x12 \n" +
 	"\vincarnation\x18\r \x01(\rR\vincarnation\x12\x16\n" +
 	"\x06spared\x18\x0e \x01(\rR\x06spared\x12\x16\n" +
-	"\x06caller\x18\x14 \x01(\aR\x06caller\"U\n" +
+	"\x06caller\x18\x14 \x01(\aR\x06caller\x12\x12\n" +
+	"\x04name\x18\x15 \x01(\tR\x04name\"U\n" +
 	"\x03Put\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1b\n" +
@@ -5778,7 +5807,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\asegment\x18\x01 \x01(\rR\asegment\"(\n" +
 	"\aCollect\x12\x1d\n" +
 	"\n" +
-	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\xb5\x05\n" +
+	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\xc9\x05\n" +
 	"\aExecute\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x1a\n" +
@@ -5804,7 +5833,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x12 \x01(\v2\x16.mobula.v1.ResolvedArgR\n" +
 	"checkpoint\x12!\n" +
-	"\fneeds_permit\x18\x13 \x01(\bR\vneedsPermit\x1a<\n" +
+	"\fneeds_permit\x18\x13 \x01(\bR\vneedsPermit\x12\x12\n" +
+	"\x04name\x18\x14 \x01(\tR\x04name\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Z\n" +

@@ -729,7 +729,10 @@ type Template struct {
 	Executable string `protobuf:"bytes,12,opt,name=executable,proto3" json:"executable,omitempty"`
 	// The signature that the caller expects, in the format of internal/contract: the function's line and those of the types that it mentions.
 	// The worker refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
-	Contract      string `protobuf:"bytes,13,opt,name=contract,proto3" json:"contract,omitempty"`
+	Contract string `protobuf:"bytes,13,opt,name=contract,proto3" json:"contract,omitempty"`
+	// Slow Python packages that the code needs, in the order of their import; at most 16. Its workers wait for a zygote that has imported them.
+	// A node may ignore the list.
+	Imports       []string `protobuf:"bytes,14,rep,name=imports,proto3" json:"imports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -853,6 +856,13 @@ func (x *Template) GetContract() string {
 		return x.Contract
 	}
 	return ""
+}
+
+func (x *Template) GetImports() []string {
+	if x != nil {
+		return x.Imports
+	}
+	return nil
 }
 
 // RefArg is an argument that is a ref: the node waits for it and the worker gets its value.
@@ -1246,7 +1256,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\f_max_retriesB\x0f\n" +
 	"\r_max_restartsB\x13\n" +
 	"\x11_max_task_retriesB\x14\n" +
-	"\x12_max_pending_calls\"\xad\x03\n" +
+	"\x12_max_pending_calls\"\xc7\x03\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +
@@ -1266,7 +1276,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"executable\x18\f \x01(\tR\n" +
 	"executable\x12\x1a\n" +
-	"\bcontract\x18\r \x01(\tR\bcontract\"a\n" +
+	"\bcontract\x18\r \x01(\tR\bcontract\x12\x18\n" +
+	"\aimports\x18\x0e \x03(\tR\aimports\"a\n" +
 	"\x06RefArg\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x1e\n" +

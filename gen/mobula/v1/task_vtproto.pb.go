@@ -658,6 +658,13 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Imports) > 0 {
+		for iNdEx := len(m.Imports) - 1; iNdEx >= 0; iNdEx-- {
+			i = writeSpan(dAtA, i, m.Imports[iNdEx])
+			i--
+			dAtA[i] = 0x72
+		}
+	}
 	if len(m.Contract) > 0 {
 		i = writeSpan(dAtA, i, m.Contract)
 		i--
@@ -1167,6 +1174,12 @@ func (m *Template) SizeVT() (n int) {
 	l = len(m.Contract)
 	if l > 0 {
 		n += 1 + l + varintSize(uint64(l))
+	}
+	if len(m.Imports) > 0 {
+		for _, s := range m.Imports {
+			l = len(s)
+			n += 1 + l + varintSize(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2582,6 +2595,17 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = from
 			m.Contract = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 14:
+			if wireType != 2 {
+				return wrongWireType("Imports", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			m.Imports = append(m.Imports, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)

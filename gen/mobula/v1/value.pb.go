@@ -379,7 +379,9 @@ type Block struct {
 	// First byte, counted from the start of the segment; a multiple of 64.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Length of the stored object in bytes.
-	Size          uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	// Node to client: pinned objects fill more than half of the store. A reader that can choose should copy the value instead of keeping it pinned.
+	PreferCopy    bool `protobuf:"varint,4,opt,name=prefer_copy,json=preferCopy,proto3" json:"prefer_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -433,6 +435,13 @@ func (x *Block) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *Block) GetPreferCopy() bool {
+	if x != nil {
+		return x.PreferCopy
+	}
+	return false
 }
 
 // Value is one immutable value: inline (meta and buffers) or in the object store (block).
@@ -857,11 +866,13 @@ var File_mobula_v1_value_proto protoreflect.FileDescriptor
 
 const file_mobula_v1_value_proto_rawDesc = "" +
 	"\n" +
-	"\x15mobula/v1/value.proto\x12\tmobula.v1\"M\n" +
+	"\x15mobula/v1/value.proto\x12\tmobula.v1\"n\n" +
 	"\x05Block\x12\x18\n" +
 	"\asegment\x18\x01 \x01(\rR\asegment\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04size\x18\x03 \x01(\x04R\x04size\"\x85\x02\n" +
+	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x1f\n" +
+	"\vprefer_copy\x18\x04 \x01(\bR\n" +
+	"preferCopy\"\x85\x02\n" +
 	"\x05Value\x12.\n" +
 	"\x06format\x18\x01 \x01(\x0e2\x16.mobula.v1.ValueFormatR\x06format\x12\x12\n" +
 	"\x04meta\x18\x02 \x01(\fR\x04meta\x12\x18\n" +

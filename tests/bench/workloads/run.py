@@ -1,30 +1,27 @@
 """Measures tasks that do work, on Mobula and on its peers: ``python tests/bench/workloads/run.py``.
 
 It prints the times, whether each goal holds, and where Mobula's CPU time goes. With ``--readme`` it prints only the table of the README.
-Ray and Dask are installed into environments of their own, which stay for the next run.
+Ray, Dask and Frisky are installed into environments of their own, which stay for the next run.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import math
-import os
-import signal
 import subprocess
 import sys
-import tempfile
 from collections import defaultdict
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
 
-from beside_ray import RAY, ROOT, install, offline  # noqa: E402
+from beside_ray import RAY, ROOT, install  # noqa: E402
+from peers import FRISKY  # noqa: E402
+from rounds import Figures, measure, table  # noqa: E402
 
 DASK = "distributed==2026.8.0"
-LIMIT_SECONDS = 600
-SYSTEMS = {"mobula": "Mobula", "ray": "Ray 2.60", "dask": "Dask", "multiprocessing": "`multiprocessing`", "go": "Mobula, in Go"}
+SYSTEMS = {"mobula": "Mobula", "ray": "Ray 2.60", "dask": "Dask", "frisky": "Frisky", "multiprocessing": "`multiprocessing`", "go": "Mobula, in Go"}
 README_SYSTEMS = ["mobula", "ray", "multiprocessing"]
 WORKLOADS = {
     "empty": "5,000 empty tasks",
@@ -48,7 +45,6 @@ GOALS = [
 ]
 """Each goal is a workload, what Mobula in Python is compared with, and the least ratio of their speeds."""
 
-Figures = dict[str, float]
 Results = dict[tuple[str, str], Figures]
 
 
@@ -63,23 +59,9 @@ def command(system: str, options: argparse.Namespace) -> list[str]:
         python = options.ray_python or install(ROOT / ".venv-ray", RAY, "numpy")
     elif system == "dask":
         python = options.dask_python or install(ROOT / ".venv-dask", DASK)
+    elif system == "frisky":
+        python = options.frisky_python or install(ROOT / ".venv-frisky", FRISKY)
     return [str(python), str(HERE / "systems.py"), system]
-
-
-def measure(system: str, arguments: list[str]) -> dict[str, Figures]:
-    """Runs workloads in new processes, and returns their figures by name."""
-    with tempfile.TemporaryDirectory() as home:
-        env = {**os.environ, **(offline(Path(home)) if system == "ray" else {})}
-        with subprocess.Popen(arguments, env=env, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
-            try:
-                output = process.communicate(timeout=LIMIT_SECONDS)[0]
-            except BaseException:
-                os.killpg(process.pid, signal.SIGKILL)
-                raise
-    if process.returncode:
-        sys.exit(f"the workloads failed on {system}")
-    lines = [json.loads(text) for line in output.splitlines() if (text := line.partition("figures: ")[2])]
-    return {line.pop("workload"): line for line in lines}
 
 
 def measure_all(systems: list[str], workloads: list[str], options: argparse.Namespace) -> Results:
@@ -88,9 +70,10 @@ def measure_all(systems: list[str], workloads: list[str], options: argparse.Name
     rounds: dict[tuple[str, str], list[Figures]] = defaultdict(list)
     for number in range(max(options.rounds, options.slow_rounds)):
         for system in systems:
-            if number < (options.slow_rounds if system == "dask" else options.rounds):
+            chosen = [workload for workload in workloads if (system, workload) != ("frisky", "actor")]
+            if chosen and number < (options.slow_rounds if system == "dask" else options.rounds):
                 print(f"round {number + 1}: {system}", file=sys.stderr, flush=True)
-                for workload, figures in measure(system, commands[system] + workloads).items():
+                for workload, figures in measure(system, commands[system] + chosen, {}, peer=system in ("ray", "frisky")).items():
                     rounds[system, workload].append(figures)
     return {key: median(found) for key, found in rounds.items()}
 
@@ -100,22 +83,15 @@ def median(rounds: list[Figures]) -> Figures:
     return sorted(rounds, key=lambda figures: (math.isnan(figures["seconds"]), figures["seconds"]))[len(rounds) // 2]
 
 
-def table(header: list[str], rows: list[list[str]]) -> str:
-    if not rows:
-        return ""
-    lines = ["| " + " | ".join(row) + " |" for row in (header, *rows)]
-    return "\n".join([lines[0], "|---|" + "--:|" * (len(header) - 1), *lines[1:], ""])
-
-
 def times(results: Results, systems: list[str], workloads: list[str]) -> str:
     rows = []
     for workload in workloads:
-        seconds = [results[system, workload]["seconds"] for system in systems]
+        seconds = [results.get((system, workload), {}).get("seconds") for system in systems]
         if workload in SWEEPS:
             rows.append([SWEEPS[workload], "", *("none found" if math.isnan(s) else f"{s * 1e6:,.0f} µs" for s in seconds)])
         else:
             ideal = f"{IDEAL_SECONDS[workload]:.2f} s" if workload in IDEAL_SECONDS else ""
-            rows.append([WORKLOADS[workload], ideal, *(f"{s:.2f} s" for s in seconds)])
+            rows.append([WORKLOADS[workload], ideal, *("" if s is None else f"{s:.2f} s" for s in seconds)])
     return table(["Workload", "Ideal", *(SYSTEMS[system] for system in systems)], rows)
 
 
@@ -141,7 +117,7 @@ def profile(results: Results) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(
-        description="Measure tasks that do work, on Mobula and on its peers. The first run installs Ray and Dask into .venv-ray and .venv-dask.",
+        description="Measure tasks that do work, on Mobula and on its peers. The first run installs each peer into .venv-NAME.",
         epilog="workloads:\n" + "\n".join(f"  {name:18}{text}" for name, text in (WORKLOADS | SWEEPS).items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
@@ -152,6 +128,7 @@ def main() -> None:
     parser.add_argument("--slow-rounds", type=int, default=1, help="how often Dask runs (default: 1)")
     parser.add_argument("--ray-python", type=Path, help="a Python that has Ray already")
     parser.add_argument("--dask-python", type=Path, help="a Python that has Dask's `distributed` already")
+    parser.add_argument("--frisky-python", type=Path, help="a Python that has Frisky already")
     options = parser.parse_args()
     if min(options.rounds, options.slow_rounds) < 1:
         parser.error("each system needs at least one round")

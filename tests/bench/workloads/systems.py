@@ -11,12 +11,17 @@ import json
 import math
 import multiprocessing
 import os
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+import peers
 
 WORKERS = 2
 """Every system gets two workers, because each step of the graph has two tasks."""
@@ -127,6 +132,29 @@ class Dask:
         self.cluster.close()
 
 
+class Frisky:
+    """Frisky's futures. It runs only the workloads of tasks."""
+
+    def __init__(self) -> None:
+        self.cluster = peers.start_frisky(WORKERS)
+        self.client = self.cluster.get_client()
+
+    def map(self, function: Callable[..., Any], arguments: list[Any]) -> list[Any]:
+        if function is score:  # as for Dask
+            arguments = self.client.scatter(arguments)
+        return self.client.gather(self.client.map(function, arguments))
+
+    def graph(self, steps: int, seconds: float) -> list[int]:
+        last: list[Any] = []
+        for _ in range(steps):
+            last = [self.client.submit(burn, seconds, *last) for _ in range(WORKERS)]
+        return self.client.gather(last)
+
+    def close(self) -> None:
+        self.client.close()
+        self.cluster.close()
+
+
 class Multiprocessing:
     """A Pool that gets its tasks one by one, and a Pipe to a process in place of an actor."""
 
@@ -167,11 +195,12 @@ class Multiprocessing:
         self.pool.join()
 
 
-System = RayApi | Dask | Multiprocessing
+System = RayApi | Dask | Frisky | Multiprocessing
 SYSTEMS: dict[str, Callable[[], System]] = {
     "mobula": partial(RayApi, "mobula"),
     "ray": partial(RayApi, "ray"),
     "dask": Dask,
+    "frisky": Frisky,
     "multiprocessing": Multiprocessing,
 }
 
@@ -274,5 +303,5 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
-elif __name__ == "__mp_main__":  # a worker of Dask
+elif __name__ == "__mp_main__" and sys.argv[1] == "dask":  # a worker of Dask
     keep_dask_on_loopback()

@@ -10,7 +10,14 @@ from mobula._wire.conn import Conn
 
 R = TypeVar("R", bound=Ref)
 
+class Poller:
+    def wait_began(self, now: int, /) -> bool: ...
+    def poll_ended(self, now: int, /) -> None: ...
+    def wait_ended(self, now: int, /) -> None: ...
+    def poll(self, fd: int, /) -> bool: ...
+
 class Pipe:
+    poller: Poller | None
     _fd: int
     out: list[bytes]
     out_bytes: int

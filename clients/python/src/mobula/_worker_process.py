@@ -46,6 +46,19 @@ def _set_path() -> None:
         sys.path.insert(0, entry)
 
 
+def set_up_imports() -> None:
+    """Makes imports find what the job's code expects. If a zygote has called it, the call in its workers changes nothing."""
+    _set_path()
+    if os.environ.get("MOBULA_RAY"):  # the driver runs a program that was written for Ray
+        from mobula.ray import _hook
+
+        _hook.install()
+    if "MOBULA_RUNTIME_ENV" in os.environ:
+        from mobula._runtime_env.worker import extend_path
+
+        extend_path()
+
+
 def _handle_signals(worker: Worker) -> None:
     """Makes SIGTERM run the exit handlers, and SIGINT interrupt the running task. User code may install its own handlers.
 
@@ -103,11 +116,7 @@ def main(role: takeover.Role) -> NoReturn:
     from mobula._session.shared_types import SessionLost
 
     try:
-        _set_path()
-        if os.environ.get("MOBULA_RAY"):  # the driver runs a program that was written for Ray
-            from mobula.ray import _hook
-
-            _hook.install()
+        set_up_imports()
         reseed()
         raise_file_limit()
         threading.current_thread().name = "MainThread"

@@ -6,6 +6,7 @@ in the child for ever. On its socket it gets, and answers, messages of four byte
 
 - ``{"op": "fork", "worker", "proof", "mark"}`` with three descriptors beside it: the worker's role connection, standard output and error. The
   answer is ``{"op": "forked", "worker", "pid"}`` or ``{"op": "failed", "worker", "error", "threads"}``.
+  If the request has ``"import"``, the child imports that package and becomes a zygote too, or refuses the role and says why.
 - ``{"op": "exited", "pid", "status"}`` tells that a worker has ended. It stays a zombie, so that its number stays its own, until the node has
   answered ``{"op": "reap", "pid"}``.
 
@@ -57,9 +58,10 @@ _LATER = (
 class Request:
     """What a forked worker is told."""
 
-    __slots__ = ("files", "mark", "proof")
+    __slots__ = ("files", "mark", "package", "proof")
 
-    def __init__(self, proof: str, mark: str, files: list[int]) -> None:
+    def __init__(self, proof: str, mark: str, files: list[int], package: str | None) -> None:
+        self.package = package  # set if the process is to be a zygote
         self.proof = proof
         self.mark = mark
         self.files = files
@@ -112,7 +114,7 @@ def _wait_status(code: int, status: int) -> int:
 class Zygote:
     """The state of the fork server. ``serve`` returns only in a forked worker."""
 
-    def __init__(self, connection: socket.socket) -> None:
+    def __init__(self, connection: socket.socket, later: tuple[str, ...]) -> None:
         self._connection = connection
         self._poll = select.poll()
         self._poll.register(connection, select.POLLIN)
@@ -120,7 +122,7 @@ class Zygote:
         self._poll.register(self._children, select.POLLIN)
         self._received = bytearray()
         self._files: list[int] = []
-        self._later = list(reversed(_LATER))
+        self._later = list(reversed(later))
         self._libc = ctypes.CDLL(None, use_errno=True)
 
     def serve(self) -> Request:
@@ -188,7 +190,7 @@ class Zygote:
             return None
         if pid == 0:
             self._become(zygote)
-            return Request(message["proof"], message["mark"], files)
+            return Request(message["proof"], message["mark"], files, message.get("import"))
         _close(files)
         try:
             os.setpgid(pid, pid)  # the child does it too: whoever comes first
@@ -264,12 +266,23 @@ def prepare() -> None:
 
 
 def receive(request: Request) -> takeover.Role:
-    """Takes over the role of a forked worker."""
+    """Takes over the role of a forked process."""
     connection, stdout, stderr = request.files
     os.dup2(stdout, 1)
     os.dup2(stderr, 2)
     _close([stdout, stderr])
-    return takeover.inherit(connection, "worker", request.proof)
+    return takeover.inherit(connection, "zygote" if request.package else "worker", request.proof)
+
+
+def add_package(role: takeover.Role, name: str) -> None:
+    """Imports a package as a worker would, or refuses the role and exits."""
+    from mobula import _worker_process
+    from mobula._worker import preload
+
+    _worker_process.set_up_imports()
+    if (reason := preload.load_now(name)) is not None:
+        role.refuse(reason)
+        os._exit(1)
 
 
 def work(role: takeover.Role) -> NoReturn:
@@ -303,19 +316,23 @@ def main() -> NoReturn:
         work(role)
     gc.disable()
     prepare()
-    gc.freeze()  # A collection would delay the first worker, and these imports leave little garbage.
-    zygote = Zygote(role.connection)
-    role.ready()
-    del role
-    request = zygote.serve()
-    del zygote
+    later: tuple[str, ...] = _LATER
+    while role.kind == "zygote":  # Each further round runs in a forked process.
+        gc.freeze()  # A collection would delay the first worker, and imports leave little garbage.
+        zygote = Zygote(role.connection, later)
+        role.ready()
+        request = zygote.serve()
+        del zygote
+        mark(request.mark)
+        try:
+            role = receive(request)
+        except (takeover.TakeoverError, OSError) as e:
+            takeover.fail(e)
+        if request.package:
+            add_package(role, request.package)
+            later = ()  # The import path now has the user's directories.
     gc.enable()
-    mark(request.mark)
-    try:
-        worker = receive(request)
-    except (takeover.TakeoverError, OSError) as e:
-        takeover.fail(e)
-    work(worker)
+    work(role)
 
 
 if __name__ == "__main__":

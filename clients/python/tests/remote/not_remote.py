@@ -5,7 +5,7 @@ NOT_REMOTE = {
         "test_arrow_slices.py", "test_declared.py", "test_errors.py", "test_fast.py", "test_gen.py", "test_import_order.py",
         "test_injected_interrupts_frames.py", "test_machine_limits.py", "test_moved_modules.py", "test_msgpack.py", "test_node_watchdog.py",
         "test_session.py", "test_sizes.py", "test_store.py", "test_support.py", "test_takeover.py", "test_values.py", "test_wire.py",
-        "test_zygote.py",
+        "test_poller.py", "test_zygote.py",
     ],
     "They test commands or start nodes with commands, and then use the node's directory or its HTTP port.": [
         "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions.py", "test_inspect.py", "test_autoscaler.py",

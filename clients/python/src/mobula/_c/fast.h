@@ -31,8 +31,8 @@ enum { OUT_MAX = 65536 }; /* the most bytes whose write is deferred */
 /* Of docs/protocol.md, mobula._wire.frames and mobula._wire.pure: the tests hold the two implementations against each other. */
 enum { HEADER_SIZE = 8, FRAME_MAX = 1 << 20, KIND_SUBMIT = 10, KIND_RELEASE = 13, KIND_RESULT = 18, KIND_DONE = 49, TASK_ID = 16, OBJECT_ID = 20, FORMAT_ERROR = 3, VARINT_MAX = 10 };
 
-extern PyTypeObject *ref_type, *core_type, *pipe_type;
-extern PyType_Spec ref_spec, core_spec, pipe_spec;
+extern PyTypeObject *ref_type, *core_type, *pipe_type, *poller_type;
+extern PyType_Spec ref_spec, core_spec, pipe_spec, poller_spec;
 extern PyMethodDef ref_functions[];
 
 /* Names of what is called in Python: s_flush is the text "flush". */
@@ -48,6 +48,7 @@ NAMES(DECLARE_NAME)
 #define CLEAR(type, name, field) Py_CLEAR(((type *)op)->field);
 
 typedef struct Deferred Deferred;
+typedef struct Poller Poller;
 
 /* What a connection writes and reads. */
 typedef struct {
@@ -61,6 +62,7 @@ typedef struct {
     PyObject *got;        /* list with what a receive returned, until it is taken note of */
     PyObject *buffer;     /* bytearray into which is read */
     PyObject *data;       /* bytes that were read, handled up to at */
+    PyObject *poller;     /* a Poller, if reads may poll before they sleep */
     Deferred *deferred;   /* bytes that precede out; it is empty while there is a tail, and NULL before its first use */
     long long at, out_bytes;
     int fd;
@@ -70,7 +72,7 @@ typedef struct {
 
 #define PIPE_OBJECTS(X) \
     X(Pipe, "out", out) X(Pipe, "_lock", lock) X(Pipe, "_write_lock", write_lock) X(Pipe, "_tail", tail) X(Pipe, "_sent", sent) \
-    X(Pipe, "_files_out", files_out) X(Pipe, "_got", got) X(Pipe, "_buffer", buffer) X(Pipe, "data", data)
+    X(Pipe, "_files_out", files_out) X(Pipe, "_got", got) X(Pipe, "_buffer", buffer) X(Pipe, "data", data) X(Pipe, "poller", poller)
 
 /* The state of a session that its inner loops use. */
 typedef struct {
@@ -147,6 +149,13 @@ void deferred_stop(Deferred *self);
 bool deferred_add(Deferred *self, const char *bytes, size_t size, int64_t due);
 /* Removes the unwritten bytes, and returns them followed by the bytes `later`. */
 PyObject *deferred_take(Deferred *self, PyObject *later);
+
+typedef enum { NOT_POLLED, READABLE, STILL_EMPTY } PollOutcome;
+/* poller.c: begins a wait, and polls if the reader should. Call it without the interpreter lock. A signal does not interrupt it, so after
+ * STILL_EMPTY the caller must check for signals before it sleeps. */
+PollOutcome poll_briefly(Poller *self, int fd);
+/* Records that input has come. */
+void wait_ended(Poller *self, int64_t now);
 
 /* pipe.c: whether __init__ has set everything. */
 bool is_open(Pipe *pipe);

@@ -1,7 +1,7 @@
 /* The module mobula._fast, and what its parts share. */
 #include "fast.h"
 
-PyTypeObject *ref_type, *core_type, *pipe_type;
+PyTypeObject *ref_type, *core_type, *pipe_type, *poller_type;
 #define DEFINE_NAME(name) PyObject *s_##name;
 NAMES(DEFINE_NAME)
 
@@ -69,7 +69,8 @@ PyMODINIT_FUNC PyInit__fast(void)
     PyObject *module = intern() ? PyModule_Create(&definition) : NULL;
     if (module == NULL)
         return NULL;
-    if (add_type(module, &pipe_type, &pipe_spec, "Pipe") < 0 || add_type(module, &core_type, &core_spec, "Core") < 0 || add_type(module, &ref_type, &ref_spec, "Ref") < 0) {
+    if (add_type(module, &pipe_type, &pipe_spec, "Pipe") < 0 || add_type(module, &core_type, &core_spec, "Core") < 0 || add_type(module, &ref_type, &ref_spec, "Ref") < 0 ||
+        add_type(module, &poller_type, &poller_spec, "Poller") < 0) {
         Py_DECREF(module);
         return NULL;
     }

@@ -223,11 +223,23 @@ static ssize_t await_message(int fd, int wait_ms, struct msghdr *message, int fl
     return ready > 0 ? recvmsg(fd, message, flags) : -1;
 }
 
-int receive(Pipe *pipe, int flags)
+/* Is await_message, but polls first. After a poll without input it fails with EINTR, because a signal may have arrived meanwhile. */
+static ssize_t poll_for_message(Poller *poller, int fd, int wait_ms, struct msghdr *message, int flags)
+{
+    PollOutcome outcome = poll_briefly(poller, fd);
+    if (outcome == STILL_EMPTY) {
+        errno = EINTR;
+        return -1;
+    }
+    return outcome == READABLE ? recvmsg(fd, message, flags) : await_message(fd, wait_ms, message, flags);
+}
+
+/* Is receive. The poller may be NULL. */
+static int receive_with(Poller *poller, Pipe *pipe, int flags)
 {
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(FILES_MAX * sizeof(int))];
     ssize_t count;
-    bool interrupted;
+    bool interrupted = false;
     struct iovec part;
     struct msghdr message;
     if (!is_open(pipe))
@@ -236,12 +248,17 @@ int receive(Pipe *pipe, int flags)
         part = (struct iovec){PyByteArray_AsString(pipe->buffer), (size_t)PyByteArray_Size(pipe->buffer)};
         message = (struct msghdr){.msg_iov = &part, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
         Py_BEGIN_ALLOW_THREADS
-        count = await_message(pipe->fd, pipe->wait_ms, &message, flags);
+        if (poller != NULL && !interrupted)
+            count = poll_for_message(poller, pipe->fd, pipe->wait_ms, &message, flags);
+        else
+            count = await_message(pipe->fd, pipe->wait_ms, &message, flags);
         Py_END_ALLOW_THREADS
         interrupted = count < 0 && errno == EINTR; /* a signal's handler may change errno */
         if (interrupted && PyErr_CheckSignals() < 0)
             return -1;
     } while (interrupted);
+    if (poller != NULL && count > 0)
+        wait_ended(poller, monotonic_ns()); /* the wait includes the time for the interpreter lock, because polling does not shorten that */
     if (count > 0 && message.msg_controllen == 0 && !(message.msg_flags & MSG_CTRUNC))
         return take(pipe, count) < 0 ? -1 : 1;
     if (count >= 0)
@@ -250,6 +267,15 @@ int receive(Pipe *pipe, int flags)
         return 0;
     protocol_error(strerror(errno), 0); /* no OSError: a signal handler may raise one, above */
     return -1;
+}
+
+int receive(Pipe *pipe, int flags)
+{
+    bool polls = !(flags & MSG_DONTWAIT) && pipe->poller != NULL && Py_TYPE(pipe->poller) == poller_type;
+    PyObject *poller = polls ? Py_NewRef(pipe->poller) : NULL;
+    int status = receive_with((Poller *)poller, pipe, flags);
+    Py_XDECREF(poller);
+    return status;
 }
 
 static PyObject *pipe_receive_now(PyObject *op, PyObject *flags)

@@ -117,6 +117,7 @@ class ActorClass(Generic[T]):
         s = session()
         description = self._describe()
         if self._template is None or self._template[0] is not s:
+            self._code.find_imports(self._class, args, kwargs)
             self._template = (s, self._register(s, description))
         template = self._template[1] if process.capture is None else self._register(s, description, process.capture)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")

@@ -80,13 +80,14 @@ def _flags(function: Any) -> int:
 class Call:
     """The state that many calls of a function or method share within one session."""
 
-    __slots__ = ("count", "field", "large", "name", "portable", "registered", "returns", "session", "streaming", "template")
+    __slots__ = ("count", "display_name", "field", "large", "name", "portable", "registered", "returns", "session", "streaming", "template")
 
-    def __init__(self, s: Session, template: Template, name: str, returns: int | str, portable: bool = False) -> None:
+    def __init__(self, s: Session, template: Template, name: str, returns: int | str, portable: bool = False, display_name: str = "") -> None:
         self.session = s
         self.registered = template  # kept for as long as its number is used
         self.template = template.number
         self.name = name
+        self.display_name = display_name  # the option `name`, if the template does not have it
         self.returns = returns  # a number, "streaming" or "dynamic"
         self.count = returns if isinstance(returns, int) and returns > 0 else 1  # the number of results that the node keeps
         self.streaming = returns == "streaming"
@@ -94,6 +95,9 @@ class Call:
         self.large = False  # the last call had large arguments, so the next call probably has too
         # The encoded template field for the shortcut in `submit`. It is empty if the shortcut does not apply.
         self.field = tags.SUBMIT_TEMPLATE + varint(template.number) if returns == 1 and not portable else b""
+        if display_name and self.field:
+            encoded = display_name.encode()
+            self.field += tags.SUBMIT_NAME + varint(len(encoded)) + encoded
 
     def submit(self, args: tuple[Any, ...], kwargs: dict[str, Any], actor_id: bytes = b"") -> Any:
         """Submits a call whose arguments were checked, and returns the result of `.remote`. The call site is two frames up."""
@@ -135,6 +139,7 @@ class Call:
                 call_site=call_site(s, sys._getframe(2)),
                 traceparent=traceparent,
                 tracestate=tracestate,
+                name=self.display_name,
             )
         except BaseException as e:
             if span is not None:

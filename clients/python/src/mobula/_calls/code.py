@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
@@ -62,12 +63,29 @@ class Code:
     node and the workers forget the function.
     """
 
-    __slots__ = ("_definition", "_recent", "_session")
+    __slots__ = ("_definition", "_names", "_recent", "_session", "imports")
 
     def __init__(self) -> None:
         self._session: Session | None = None
         self._definition: ObjectRef[Any] | None = None
+        self.imports: tuple[str, ...] | None = None  # the slow packages that its workers need; None before the first call
         self._recent: dict[bytes, Template] = {}
+        self._names: set[str] = set()
+
+    def admits_name(self, name: str) -> bool:
+        """Reports whether a display name gets a template of its own. Only the first names of a function do.
+
+        The node has a queue and an estimate of the duration for each template. That suits a few names that stand for kinds of work, but it is slow if
+        each call has another name.
+        """
+        if len(self._names) < _RECENT_MAX:
+            self._names.add(name)
+        return name in self._names
+
+    def find_imports(self, thing: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        """Sets ``imports`` from the code of ``thing`` and the arguments of its first call."""
+        if self.imports is None:
+            self.imports = _slow_imports().predict(thing, (*args, *kwargs.values()))
 
     def register(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
         """Registers the template with the code of ``thing``, and returns it."""
@@ -76,6 +94,9 @@ class Code:
             definition = definitions.put(s, thing, name)
             self._definition, self._session, self._recent = definition, s, {}
         template.definition = definition._id
+        chosen = _slow_imports().chosen(template.options)
+        if imports := self.imports if chosen is None else chosen:
+            template.imports[:] = imports
         content: bytes = template.SerializeToString(deterministic=True)
         registered = s.registry.template(content)
         recent = self._recent
@@ -83,3 +104,11 @@ class Code:
         if len(recent) > _RECENT_MAX:
             recent.pop(next(iter(recent), b""), None)
         return registered
+
+
+@functools.cache
+def _slow_imports() -> Any:
+    """Imports that module on first use, because it loads `dis`."""
+    from mobula._calls import slow_imports
+
+    return slow_imports

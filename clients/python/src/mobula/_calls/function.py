@@ -48,6 +48,7 @@ class RemoteFunction(Generic[P, R_co]):
         self._low, self._high = self._signature.low, self._signature.high
         self._code = Code()
         self._call: Call | None = None
+        self._original: RemoteFunction[P, R_co] | None = None  # the function from which this copy differs only in the option `name`
         self._captures: dict[bytes, Call] = {}  # by the placement group of the caller
         self._decorator = getattr(function, "__ray_invocation_decorator__", None)
         for name in ("__module__", "__name__", "__qualname__", "__doc__"):
@@ -67,6 +68,7 @@ class RemoteFunction(Generic[P, R_co]):
         """
         call = self._call
         if call is None or call.session is not process.session:
+            self._code.find_imports(self._function, args, kwargs)
             call = self._connect()
         if process.capture is not None:
             call = self._captured(process.capture, call)
@@ -96,6 +98,7 @@ class RemoteFunction(Generic[P, R_co]):
         other: RemoteFunction[P, R_co] = RemoteFunction.__new__(RemoteFunction)
         other.__dict__.update(self.__dict__)
         other._options, other._call = merged, None
+        other._original = (self._original or self) if len(options) == 1 and options.get("name") else None
         return other
 
     def bind(self, /, *args: Any, **kwargs: Any) -> FunctionNode:
@@ -103,15 +106,28 @@ class RemoteFunction(Generic[P, R_co]):
         return bind_function(self, args, kwargs)
 
     def _connect(self) -> Call:
-        self._call = call = self._make_call(self._options)
+        self._call = call = self._renamed_call() or self._make_call(self._options)
         self._captures = {}
         return call
+
+    def _renamed_call(self) -> Call | None:
+        """Returns the original function's call with this copy's name, if the two can share a template. That saves encoding the options."""
+        original, s = self._original, session()
+        if original is None or not s.submit_names or self._code.admits_name(name := fitting_name(self._options["name"])):
+            return None
+        call = original._call
+        if call is None or call.session is not s:
+            call = original._connect()
+        return Call(s, call.registered, call.name, call.returns, display_name=name)
 
     def _make_call(self, options: Mapping[str, Any]) -> Call:
         s = session()
         returns = num_returns(options.get("num_returns"), self._is_generator)
         template = task_template(self._function_name, options, returns)
-        return Call(s, self._code.register(s, template, self._function, self._function_name), self._function_name, returns)
+        name = ""
+        if template.options.name and s.submit_names and not self._code.admits_name(template.options.name):
+            name, template.options.name = template.options.name, ""
+        return Call(s, self._code.register(s, template, self._function, self._function_name), self._function_name, returns, display_name=name)
 
     def _captured(self, capture: Capture, plain: Call) -> Call:
         """Returns the call to use inside a task whose placement group captures child tasks."""

@@ -134,8 +134,8 @@ class Tracer:
             "mobula.attempt": max(1, execute.attempt),
             "mobula.queue_ns": execute.queued_ns,
         }
-        if task.template.options.name:
-            attributes["mobula.name"] = task.template.options.name
+        if task.display_name:
+            attributes["mobula.name"] = task.display_name
         if task.actor_id:
             attributes["mobula.actor.id"] = task.actor_id.hex()
             attributes["mobula.incarnation"] = execute.incarnation

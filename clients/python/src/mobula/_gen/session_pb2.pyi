@@ -233,7 +233,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -251,6 +251,7 @@ class Welcome(_message.Message):
     LOCATES_FIELD_NUMBER: _ClassVar[int]
     FENCES_FIELD_NUMBER: _ClassVar[int]
     BUNDLE_SELECTORS_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_NAMES_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
     job_id: bytes
@@ -268,7 +269,8 @@ class Welcome(_message.Message):
     locates: bool
     fences: bool
     bundle_selectors: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ...) -> None: ...
+    submit_names: bool
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -295,7 +297,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "caller")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "caller", "name")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -311,6 +313,7 @@ class Submit(_message.Message):
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     task_id: bytes
     template: int
@@ -326,7 +329,8 @@ class Submit(_message.Message):
     incarnation: int
     spared: int
     caller: int
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., caller: _Optional[int] = ...) -> None: ...
+    name: str
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., caller: _Optional[int] = ..., name: _Optional[str] = ...) -> None: ...
 
 class Put(_message.Message):
     __slots__ = ("object_id", "value", "call_site")
@@ -852,7 +856,7 @@ class Collect(_message.Message):
     def __init__(self, held_bytes: _Optional[int] = ...) -> None: ...
 
 class Execute(_message.Message):
-    __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint", "needs_permit")
+    __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint", "needs_permit", "name")
     class ResourcesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -879,6 +883,7 @@ class Execute(_message.Message):
     QUEUED_NS_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     NEEDS_PERMIT_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
     handle: int
     lane: int
     template: int
@@ -898,7 +903,8 @@ class Execute(_message.Message):
     queued_ns: int
     checkpoint: _task_pb2.ResolvedArg
     needs_permit: bool
-    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: bool = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: bool = ...) -> None: ...
+    name: str
+    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: bool = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: bool = ..., name: _Optional[str] = ...) -> None: ...
 
 class Checkpoint(_message.Message):
     __slots__ = ("actor_id", "object_id", "value")

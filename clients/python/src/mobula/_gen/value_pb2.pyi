@@ -112,14 +112,16 @@ EXECUTION_MAY_HAVE_EXECUTED: Execution
 EXECUTION_FAILED: Execution
 
 class Block(_message.Message):
-    __slots__ = ("segment", "offset", "size")
+    __slots__ = ("segment", "offset", "size", "prefer_copy")
     SEGMENT_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    PREFER_COPY_FIELD_NUMBER: _ClassVar[int]
     segment: int
     offset: int
     size: int
-    def __init__(self, segment: _Optional[int] = ..., offset: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
+    prefer_copy: bool
+    def __init__(self, segment: _Optional[int] = ..., offset: _Optional[int] = ..., size: _Optional[int] = ..., prefer_copy: bool = ...) -> None: ...
 
 class Value(_message.Message):
     __slots__ = ("format", "meta", "buffers", "refs", "block", "away_bytes", "away_stamp", "away_at_sender")

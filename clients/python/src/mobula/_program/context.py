@@ -75,7 +75,7 @@ class RuntimeContext:
         task = running()
         if task is None:
             return None
-        return task.template.options.name or _task_name(task.template)
+        return task.display_name or _task_name(task.template)
 
     def get_task_function_name(self) -> str | None:
         """Returns the name of the task's function, including its module. Returns None in a driver."""

@@ -26,6 +26,8 @@ def make_remote_hello(namespace: str | None, logs: bool) -> Any:
     )
     hello.worker_env.update({name: os.environ[name] for name in _SETTINGS if name in os.environ})
     hello.worker_env[preload.VARIABLE] = preload.used()
+    if preload.VARIABLE in os.environ:
+        hello.worker_env[preload.CHOICE_VARIABLE] = os.environ[preload.VARIABLE]
     hello.worker_env.update(preload.for_libraries())
     return hello
 
@@ -70,7 +72,7 @@ _SETTINGS = (
     "RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE",
 )  # fmt: skip
 """The variables that the workers of every driver get."""
-_PASSED_ON = ("MOBULA_CACHE_DIR", "VIRTUAL_ENV")
+_PASSED_ON = ("MOBULA_BUSY_POLL", "MOBULA_CACHE_DIR", "VIRTUAL_ENV")
 """The variables that workers also get from a driver on their node's machine."""
 
 

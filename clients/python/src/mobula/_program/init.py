@@ -407,6 +407,7 @@ def _exit_shutdown() -> None:
     """Closes a driver's session at interpreter exit, after the exit handlers that the program registered since it imported this package."""
     if process.session is None or process.worker is not None:
         return
+    process.session.payloads.exiting = process.node is not None
     try:
         shutdown()
     except KeyboardInterrupt:  # a second Ctrl-C; the node stops when this process's socket closes

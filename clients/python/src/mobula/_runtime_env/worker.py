@@ -21,7 +21,7 @@ USES = "MOBULA_RUNTIME_USES"
 
 
 def enter() -> None:
-    """Makes a worker one of its environment: what it imports, what its own tasks inherit. Called once, before any code of the user."""
+    """Makes a worker one of its environment: the directories that it uses, what its own tasks inherit. Called once, before user code."""
     text = os.environ.get(VARIABLE)
     if text is None:
         return
@@ -32,6 +32,10 @@ def enter() -> None:
     for path in _list(os.environ.pop(USES, "")):
         with contextlib.suppress(OSError):
             snapshot.use(path)
+
+
+def extend_path() -> None:
+    """Adds the directories of the environment to the import path."""
     for entry in reversed(_list(os.environ.pop(PATH, ""))):
         sys.path.insert(0, entry)
     _own_packages_first()

@@ -88,7 +88,7 @@ class Connection(Objects):
         }
         self.registry = Registry(self)
         self.queries = Queries(self)
-        self.payloads = Payloads(self, welcome.limits.inline_bytes)
+        self.payloads = Payloads(self, welcome.limits)
         self.work = Work(self, self.payloads, welcome.item_credit_bytes)
         self._inbox = self.work.inbox
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from mobula._gen import value_pb2
+from mobula._gen import session_pb2, value_pb2
 from mobula._session.shared_types import Stored
 from mobula._wire import frames
 from mobula._wire.hot import split_ids
@@ -26,12 +26,15 @@ class Payloads:
     Attributes:
         inline_max: the size in bytes of the largest inline value. A larger value is written to the store.
         store: the client of the object store, or None before its first use.
+        exiting: whether the process is exiting together with its node, so that nothing will reuse the store's memory.
     """
 
-    def __init__(self, connection: Connection, inline_bytes: int) -> None:
+    def __init__(self, connection: Connection, limits: session_pb2.Limits) -> None:
         self._connection = connection
-        self.inline_max = min(_INLINE_MAX, inline_bytes or _INLINE_MAX)
+        self.inline_max = min(_INLINE_MAX, limits.inline_bytes or _INLINE_MAX)
+        self._store_bytes = limits.store_bytes
         self.store: Store | RemoteStore | None = None
+        self.exiting = False
         self._making = Lock()  # guards setting store; take no other lock under it, because frame handlers hold the connection's lock
         for kind in (frames.SEGMENT, frames.GRANT, frames.FREED, frames.SEGMENT_GONE, frames.COLLECT):
             connection.handlers[kind] = partial(self._on_frame, kind)
@@ -60,7 +63,7 @@ class Payloads:
         if self.store is None:
             from mobula._session.store import Store
 
-            store = Store(self._connection)
+            store = Store(self._connection, self._store_bytes)
             with self._making:  # two threads may get here at the same time, and both must use one store
                 if self.store is None:
                     self.store = store
@@ -74,10 +77,18 @@ class Payloads:
         if self.store is not None:
             self.store.tend()
 
+    def detach(self) -> None:
+        """Makes the tensors of this process independent of the store, because the session's pins are about to end."""
+        if self.store is not None and not self.exiting:
+            from mobula._session.store import private
+
+            private.detach_all()
+
     def end(self) -> None:
         """Wakes the threads that wait for store space, because the session has ended. Needs the lock."""
         if self.store is not None:
             self.store.fail()
+            self.detach()
 
     def leave(self) -> None:
         """Drops the store in a forked child process."""

@@ -117,6 +117,11 @@ class Task:
         self.span: Span | None = None  # None while tracing is off
 
     @property
+    def display_name(self) -> str:
+        """The value of the option ``name``, or an empty string."""
+        return self.execute.name or self.template.options.name
+
+    @property
     def attempt(self) -> int:
         """The number of the attempt, counted from 1."""
         return self.execute.attempt

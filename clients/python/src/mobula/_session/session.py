@@ -15,6 +15,7 @@ from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
 from mobula._session.connection import Connection
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
+from mobula._session.polling import may_poll
 from mobula._session.shared_types import (
     CACHED_MAX,
     FORMAT_ERROR,
@@ -38,6 +39,7 @@ from mobula._session.waits import Waits
 from mobula._wire import frames, tags
 from mobula._wire.conn import Conn
 from mobula._wire.frames import frame, varint
+from mobula._wire.hot import Poller
 from mobula._wire.locks import Lock
 
 _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
@@ -100,11 +102,12 @@ class Session(Connection):
         except BaseException:
             conn.close()
             raise
+        conn.poller = Poller() if not self.gateway and may_poll() else None
         super().__init__(conn, lock, hello.role, welcome, notice, unhandled)
         self.job_id, self.node_id = welcome.job_id, welcome.node_id
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
         self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
-        self.bundle_selectors = welcome.bundle_selectors
+        self.bundle_selectors, self.submit_names = welcome.bundle_selectors, welcome.submit_names
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)
@@ -133,6 +136,7 @@ class Session(Connection):
         call_site: int = 0,
         traceparent: str = "",
         tracestate: str = "",
+        name: str = "",
     ) -> bytes:
         """Submits one call and returns its task id. It waits only if there is no credit.
 
@@ -154,8 +158,8 @@ class Session(Connection):
             parts += (tags.SUBMIT_CALL_SITE, varint(call_site))
         if actor_id:
             parts += (_ACTOR_ID, actor_id)
-        if ref_args or keywords or traceparent:
-            parts.append(rare_fields(ref_args, keywords, traceparent, tracestate))
+        if ref_args or keywords or traceparent or name:
+            parts.append(rare_fields(ref_args, keywords, traceparent, tracestate, name))
         body = b"".join(parts)
         oid = task_id + INDEX_0
         target: bytes | MultiResult | Stream = oid
@@ -389,6 +393,7 @@ class Session(Connection):
 
         If ``failure`` is not empty, the driver's job fails with that text. ``exit_status_unknown`` says that the job may have failed.
         """
+        self.payloads.detach()
         goodbye = session_pb2.Goodbye(reason=reason, exit_status_unknown=exit_status_unknown)
         if failure:
             goodbye.error.kind, goodbye.error.message = value_pb2.ERROR_KIND_SESSION_CLOSED, failure

@@ -7,11 +7,12 @@ import io
 import pickle
 import sys
 from collections.abc import Callable, Sequence
+from functools import cache
 from types import CodeType, FunctionType
 from typing import Any, ClassVar, cast
 
 from mobula import _moved
-from mobula._values.kinds import ARRAY, KINDS, REF, is_plain_array, learn, serializers
+from mobula._values.kinds import ARRAY, KINDS, REF, is_plain_array, learn, serializers, wants_plain_pickle
 from mobula._values.msgpack import Buffer
 from mobula._values.msgpack.reader import make_array
 from mobula._values.msgpack.writer import plain_dtype
@@ -38,18 +39,30 @@ class _CodeCache:
 _code = _CodeCache()
 
 
-def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
+class _MixedCodeError(Exception):
+    """A value has both a class with a separate pickle and other code that is pickled by value. The two may share functions and global variables."""
+
+
+@cache
+def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None], Any]:
     """Import cloudpickle and return a function that creates picklers. It runs when the first value is pickled."""
     from cloudpickle import cloudpickle
 
     from mobula import _cloudpickle
+    from mobula._values import classes
 
     by_value_modules: set[str] = cloudpickle._PICKLE_BY_VALUE_MODULES
+    plain = wants_plain_pickle()
 
     class Pickler(_cloudpickle.Pickler):  # type: ignore[misc]
         """cloudpickle's pickler with shortcuts for arrays and importable code, custom serializers, and a live registry."""
 
         dispatch_table: ClassVar[dict[type, Any]] = {**cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
+
+        separates_classes = False  # whether classes may get pickles of their own
+        has_separated = False
+        class_pickles: dict[int, bytes] | None = None  # while a class is pickled: the pickles of the classes that it uses
+        storages: dict[Any, Any] | None = None
 
         def reducer_override(self, obj: Any) -> Any:
             t = type(obj)
@@ -63,15 +76,25 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
             if serializers and t in serializers:
                 serializer, deserializer = serializers[t]
                 return deserializer, (serializer(obj),)
+            if t.__module__ in ("torch", "torch.storage") and t not in copyreg.dispatch_table and (reduce := _torch_reducers().get(t)):
+                if self.storages is None:
+                    self.storages = {}
+                return reduce(obj, self.storages)
             return super().reducer_override(obj) if t.__module__ == "annotationlib" else NotImplemented
 
         def reduce_code(self, obj: Any) -> Any:
             """Reduce a function or a class by reference if a worker can import it, and otherwise by value."""
+            if self.class_pickles and id(obj) in self.class_pickles:
+                return classes.load_class, (self.class_pickles[id(obj)],)
+            separates = self.separates_classes and not plain
+            if separates and (data := classes.cached_pickle(obj)) is not None:
+                self.has_separated = True
+                return classes.load_class, (data,)
             reduced = super().reducer_override(obj)
+            if reduced is NotImplemented and not _is_importable(getattr(obj, "__module__", None)):
+                reduced = super().reducer_override(obj)
             if reduced is not NotImplemented:
-                return reduced
-            if not _is_importable(getattr(obj, "__module__", None)):
-                return super().reducer_override(obj)
+                return self.separate(obj, reduced) if separates and len(reduced) > 2 else reduced  # a built-in type has no state
             if (name := _moved.pickled_name(obj)) is not None:
                 import pkgutil
 
@@ -81,9 +104,19 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
             _code.known[id(obj)] = obj
             return NotImplemented
 
+        def separate(self, obj: Any, reduced: Any) -> Any:
+            """Reduce a class to a pickle of its own if that is safe. Otherwise return its ordinary reduction."""
+            if isinstance(obj, type) and (data := classes.pickle_class(obj, _dump_class)) is not None:
+                self.has_separated = True
+                return classes.load_class, (data,)
+            if self.has_separated:
+                raise _MixedCodeError
+            self.separates_classes = False
+            return reduced
+
     known = len(copyreg.dispatch_table), False
 
-    def make(file: io.BytesIO, buffer_callback: Callable[[Any], object]) -> Any:
+    def make(file: io.BytesIO, buffer_callback: Callable[[Any], object] | None) -> Any:
         nonlocal known
         now = len(copyreg.dispatch_table), "pyarrow.lib" in sys.modules
         if now != known:
@@ -92,6 +125,7 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
             known = now
         if by_value_modules != _code.by_value:
             _code.known.clear()
+            classes.clear()
             _code.by_value = frozenset(by_value_modules)
         return Pickler(file, 5, buffer_callback)
 
@@ -107,7 +141,14 @@ def _arrow_reducers() -> dict[type, Callable[[Any], Any]]:
     return arrow.reducers()
 
 
-_pickler: Callable[[io.BytesIO, Callable[[Any], object]], Any] | None = None
+@cache
+def _torch_reducers() -> dict[type, Callable[[Any, Any], Any]]:
+    """Return the reducers of torch's tensors. Call this only after the program has imported torch."""
+    if wants_plain_pickle() or not hasattr(getattr(sys.modules.get("torch"), "Tensor", None), "untyped_storage"):  # torch 1 lacks it
+        return {}
+    from mobula._values import tensors
+
+    return tensors.REDUCERS
 
 
 def _is_importable(module_name: object) -> bool:
@@ -167,27 +208,36 @@ def _load_array(dtype: int, shape: tuple[int, ...], data: Any) -> object:
     return make_array(dtype, shape, data)
 
 
-def dumps(obj: object, buffers: list[Any] | None = None) -> bytes:
+def dumps(obj: object, buffers: list[Any] | None = None, separate_classes: bool = False) -> bytes:
     """Pickle a value by cloudpickle's rules, with a shortcut for arrays. Large parts are appended to `buffers`."""
-    global _pickler
-    if _pickler is None:
-        _pickler = _make_pickler()
     file = io.BytesIO()
-    _pickler(file, None if buffers is None else buffers.append).dump(obj)  # type: ignore[arg-type]
+    pickler = _pickler_factory()(file, None if buffers is None else buffers.append)
+    pickler.separates_classes = separate_classes
+    pickler.dump(obj)
     return file.getvalue()
 
 
-def pack_pickle(value: object, what: str, names: Sequence[str] = ()) -> Packed:
+def _dump_class(obj: object, class_pickles: dict[int, bytes]) -> bytes:
+    file = io.BytesIO()
+    pickler = _pickler_factory()(file, None)
+    pickler.class_pickles = class_pickles
+    pickler.dump(obj)
+    return file.getvalue()
+
+
+def pack_pickle(value: object, what: str, names: Sequence[str] = (), separate_classes: bool = True) -> Packed:
     frame, outer = Frame(), local.packing
     local.packing = frame
     pickled: list[pickle.PickleBuffer] = []
     try:
-        meta = dumps(value, pickled)
+        meta = dumps(value, pickled, separate_classes)
         buffers: list[Buffer] = [b.raw() for b in pickled]
+    except _MixedCodeError:
+        return pack_pickle(value, what, names, False)
     except Exception as e:
         if isinstance(e, pickle.PicklingError) and _code.known and "not the same object" in str(e):
             _code.known.clear()  # a module was reloaded, so its old code must be pickled by value
-            return pack_pickle(value, what, names)
+            return pack_pickle(value, what, names, separate_classes)
         _explain(e, value, what, names)
         raise
     finally:

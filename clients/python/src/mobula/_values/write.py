@@ -108,7 +108,7 @@ def pack_args(
 
 def pack_definition(obj: object, *, name: str = "") -> Packed:
     """Return the code of a function or class, which refs it captured included."""
-    return pack_pickle(obj, name or getattr(obj, "__qualname__", "the definition"))
+    return pack_pickle(obj, name or getattr(obj, "__qualname__", "the definition"), separate_classes=False)
 
 
 def _is_flat(items: Any) -> bool:

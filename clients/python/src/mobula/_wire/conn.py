@@ -18,6 +18,7 @@ import socket
 import struct
 from collections import deque
 from threading import get_ident
+from time import monotonic_ns
 
 from mobula._wire.frames import FRAME_MAX, HEADER, HEADER_SIZE, Broken, ProtocolError, frame, interrupts
 from mobula._wire.hot import Pipe
@@ -43,6 +44,7 @@ class Conn(Pipe):
             for which this process had no room.
         data: bytes that were received; those from `at` on were not handled yet. Only the receiving thread uses them.
         fresh: whether there may be whole frames among them: so it is from a receive to the end of a dispatch, which an exception may put off.
+        poller: if it is set, a read may poll briefly before it sleeps.
         out: frames that wait to be written; guarded by the lock.
         out_bytes: their length together, about; guarded by the lock.
     """
@@ -55,6 +57,7 @@ class Conn(Pipe):
         self.at = 0
         self.fresh = False
         self.wait_ms = -1
+        self.poller = None
         self.out = []
         self.out_bytes = 0
         self._lock = lock
@@ -91,7 +94,7 @@ class Conn(Pipe):
         """
         got = self._got
         if not got:
-            if timeout is not None and timeout > 0 and not self._poll.poll(min(timeout * 1000, _POLL_MAX_MS)):
+            if timeout is not None and timeout > 0 and not self._await_input(timeout):
                 return False
             flags = _CLOEXEC if timeout is None else _CLOEXEC | _DONT_WAIT
             came = self._receive_now(flags)
@@ -107,6 +110,14 @@ class Conn(Pipe):
         self.data, self.at, self.fresh = rest, 0, True
         got.clear()
         return True
+
+    def _await_input(self, timeout: float) -> bool:
+        """Waits until the socket is readable. Returns False if the timeout passes first."""
+        poller = self.poller
+        ready = (poller is not None and poller.poll(self._fd)) or bool(self._poll.poll(min(timeout * 1000, _POLL_MAX_MS)))
+        if ready and poller is not None:
+            poller.wait_ended(monotonic_ns())
+        return ready
 
     def _take_files(self, ancillary: list[tuple[int, int, bytes]], flags: int) -> None:
         for level, kind, data in ancillary:

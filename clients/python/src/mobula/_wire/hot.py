@@ -18,6 +18,7 @@ else:
 
 Core = _loops.Core
 Pipe = _loops.Pipe
+Poller = _loops.Poller
 Ref = _loops.Ref
 decode_arguments = _loops.decode_arguments
 decode_scalar = _loops.decode_scalar

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from mobula._wire import tags
 from mobula._wire.frames import DONE, FRAME_MAX, HEADER, HEADER_SIZE, SUBMIT, Broken, ProtocolError, frame, interrupts, varint
+from mobula._wire.poller import Poller as Poller
 
 if TYPE_CHECKING:
     from mobula._session.session import Session
@@ -38,6 +39,7 @@ _RELEASES = 64
 _FILES_MAX = 16
 """How many received descriptors may wait for the frame that they belong to."""
 _ANCILLARY = socket.CMSG_SPACE(_FILES_MAX * 4) if hasattr(socket, "CMSG_SPACE") else 0
+_DONT_WAIT = int(socket.MSG_DONTWAIT)
 _INDEX_0 = b"\0\0\0\0"
 _U64 = Struct(">Q").pack
 _clock = time.perf_counter
@@ -63,6 +65,7 @@ class Pipe:
     at: int
     fresh: bool
     wait_ms: int  # how long the loops in C wait for input, or -1; the socket's own timeout is the same
+    poller: Poller | None = None
     _buffer: bytearray
     _buffers: tuple[bytearray]
     _got: list[tuple[int, list[tuple[int, int, bytes]], int, object]]
@@ -79,6 +82,9 @@ class Pipe:
 
     def _receive_now(self, flags: int) -> bool | None:
         """Reads once. Returns True if bytes arrived, False if none did, and None if the result of the read is in _got."""
+        poller = None if int(flags) & _DONT_WAIT else self.poller
+        if poller is not None:
+            poller.poll(self._fd)
         try:
             self._got.extend(map(self.sock.recvmsg_into, (self._buffers,), (_ANCILLARY,), (flags,)))
         except OSError as e:
@@ -87,6 +93,8 @@ class Pipe:
             if isinstance(e, BlockingIOError):
                 return False
             raise Broken(str(e)) from e
+        if poller is not None:
+            poller.wait_ended(time.monotonic_ns())
         return None
 
 

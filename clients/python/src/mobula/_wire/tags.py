@@ -21,6 +21,7 @@ VALUE_FORMAT, VALUE_META, VALUE_BUFFERS, VALUE_REFS = _number(1), _bytes(2), _by
 
 SUBMIT_SEQUENCE, SUBMIT_TASK_ID, SUBMIT_TEMPLATE, SUBMIT_ARGS = _number(1), _bytes(2), _number(3), _bytes(4)
 SUBMIT_ACTOR_ID, SUBMIT_CALL_SITE, SUBMIT_PARENT = _bytes(6), _number(10), _number(11)
+SUBMIT_NAME = b"\xaa\x01"  # the tag of field 21 has two bytes
 
 PUT_OBJECT_ID, PUT_VALUE, PUT_CALL_SITE = _bytes(1), _bytes(2), _number(3)
 

@@ -2,20 +2,25 @@
 
 It does so after the job's first result, with CPU time that nobody else wants, so that it delays nobody. A package whose import leaves more than
 modules behind, fails or takes too long is left out: the process starts itself anew without it, since an import cannot be undone.
+
+Workers do wait for the packages that `mobula._calls.slow_imports` chooses. `load_now` imports those.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
-import signal
 import sys
 import threading
 import time
-from collections.abc import Callable
-from typing import Any, NoReturn
+from collections.abc import Callable, Iterator
+from typing import NoReturn
 
 VARIABLE = "MOBULA_PRELOAD"
 """Names of packages, separated by commas. In the environment of a driver it replaces those that are found; empty means none."""
+
+CHOICE_VARIABLE = "MOBULA_DRIVER_PRELOAD"
+"""The driver's own value of VARIABLE, if it has one, for the calls that its workers submit."""
 
 WARM_VARIABLE = "MOBULA_WARM"
 """Modules of Mobula that every fork server imports, because each trial of Tune is a fresh worker that needs them."""
@@ -79,19 +84,47 @@ def load() -> None:
     names = [name for name in os.environ.pop(VARIABLE, "").split(",") if name][:_NAMES_MAX]
     if not names:
         return
-    idly(lambda: None)  # the first thread of a process has the C library handle a signal
     path = sys.path[:]
     home = os.path.dirname(os.__file__)
     # A random.py of the user's must be neither imported here nor taken for that of the library.
     sys.path[:] = [p for p in path if p.startswith(home) or any(part in _INSTALLED for part in p.split(os.sep))]
-    quiet = {name: value for name, value in _QUIET.items() if name not in os.environ}
-    os.environ.update(quiet)
-    for name in names:
-        if _resident() < _BYTES_MAX:
-            _import(name, names)
-    for name in quiet:
-        del os.environ[name]
+    with _quiet():
+        for name in names:
+            if _resident() < _BYTES_MAX:
+                _import(name, names)
+            else:
+                _report(name, f"the preloaded packages already use {_BYTES_MAX >> 20} MiB")
     sys.path[:] = path
+
+
+def load_now(name: str) -> str | None:
+    """Imports a package for which workers wait. Returns the reason if they must not be forked from this process."""
+    import importlib.util
+
+    from mobula._worker import fork_safety
+
+    spec = importlib.util.find_spec(name.partition(".")[0])
+    if spec is None:
+        return "it is not installed"
+    place = spec.origin or next(iter(spec.submodule_search_locations or ()), "")
+    if not any(part in _INSTALLED for part in place.split(os.sep)):
+        return f"{place} is not in a directory of installed packages"
+    before = fork_safety.Snapshot()
+    with _quiet():
+        reason = fork_safety.import_package(name)
+    sys.stdout.flush()  # otherwise each worker would print what is buffered
+    sys.stderr.flush()
+    importlib.invalidate_caches()  # a directory of the import path may be created later
+    return reason or before.harm()
+
+
+@contextlib.contextmanager
+def _quiet() -> Iterator[None]:
+    added = {name: value for name, value in _QUIET.items() if name not in os.environ}
+    os.environ.update(added)
+    yield
+    for name in added:
+        del os.environ[name]
 
 
 def _resident() -> int:
@@ -100,23 +133,16 @@ def _resident() -> int:
 
 
 def _import(name: str, names: list[str]) -> None:
-    state = _state()
-    failed: list[BaseException] = []
+    from mobula._worker import fork_safety
 
-    def run() -> None:
-        try:
-            __import__(name)
-        except BaseException as e:  # also SystemExit: whatever it is, a worker that needs the package will say so
-            failed.append(e)
-
-    if not idly(run):
+    before = fork_safety.Snapshot()
+    reasons: list[str | None] = []
+    if not idly(lambda: reasons.append(fork_safety.import_package(name))):
         _restart_without(name, names, f"its import takes more than {_SECONDS:.0f} s")
-    for e in failed:
-        if not isinstance(e, ModuleNotFoundError) or e.name != name:
-            _restart_without(name, names, f"{type(e).__name__}: {e}")
-    changed = [what for what, old, new in zip(_STATE, state, _state(), strict=True) if old != new]
-    if changed:
-        _restart_without(name, names, f"its import changes the {' and the '.join(changed)} of the process")
+    if reason := reasons[0] or before.harm():
+        _restart_without(name, names, reason)
+    if name not in sys.modules:
+        _report(name, "it is not installed")
 
 
 def idly(run: Callable[[], None]) -> bool:
@@ -158,19 +184,12 @@ def _sleeps(thread: int | None) -> bool:
         return False  # it has ended
 
 
-_STATE = ("threads", "signal handlers", "open files")
-
-
-def _state() -> tuple[Any, Any, Any]:
-    """Returns what a fork would lose, or hand on to workers that do not want it."""
-    with open("/proc/self/status") as f:
-        signals = [line for line in f if line.startswith(("SigBlk", "SigIgn", "SigCgt"))]
-    handlers = [signal.getsignal(number) for number in sorted(signal.valid_signals())]
-    return len(os.listdir("/proc/self/task")), (signals, handlers), os.listdir("/proc/self/fd")
+def _report(name: str, reason: str) -> None:
+    print(f"mobula: workers import {name} themselves: {reason}", file=sys.stderr, flush=True)
 
 
 def _restart_without(name: str, names: list[str], reason: str) -> NoReturn:
-    print(f"mobula: workers import {name} themselves: {reason}", file=sys.stderr, flush=True)
+    _report(name, reason)
     for variable, value in _QUIET.items():
         if os.environ.get(variable) == value:
             del os.environ[variable]

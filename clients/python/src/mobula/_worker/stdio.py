@@ -87,6 +87,14 @@ class _Text(io.TextIOWrapper):
         return super().write(s)
 
 
+def _move_log_handlers(old: object, new: _Text) -> None:
+    """Gives the new stream to the log handlers that preloaded packages have created, so that their lines name the task too."""
+    for reference in getattr(sys.modules.get("logging"), "_handlerList", ()):
+        handler = reference()
+        if old is not None and handler is not None and vars(handler).get("stream") is old:
+            handler.stream = new
+
+
 def install(source: Callable[[], tuple[str, bytes]]) -> Callable[[], None]:
     """Replaces the standard streams of this process; ``source`` says who writes: its name, and the id of its task or nothing.
 
@@ -104,6 +112,7 @@ def install(source: Callable[[], tuple[str, bytes]]) -> Callable[[], None]:
         raw = _Bytes(output)  # type: ignore[arg-type]
         errors = "backslashreplace" if fd == 2 else "surrogateescape"
         stream = _Text(raw, encoding="utf-8", errors=errors, line_buffering=True)
+        _move_log_handlers(old, stream)
         setattr(sys, name, stream)
         setattr(sys, f"__{name}__", stream)
     _dirty.streams = sys.stdout, sys.stderr

@@ -31,6 +31,7 @@ from mobula._calls.call import ACTOR, FUNCTION, METHOD, is_coroutine
 from mobula._gen import session_pb2, task_pb2
 from mobula._session.process import Task, current, process, short_name
 from mobula._worker import assigned, checkpoint, run, stdio, threads
+from mobula._worker.definitions import LoadedDefinitions
 from mobula._worker.run import ActorExit, Entry, Results
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ class Worker:
         self.settings = settings or {}
         self.pid = os.getpid()
         self.entries: dict[int, Entry] = {}
+        self.definitions = LoadedDefinitions(session)
         self.tasks: dict[int, Task] = {}  # the running tasks, by handle
         self.cancelled: set[int] = set()  # handles that were cancelled before they started on the main thread
         self.actor: Any = None
@@ -135,7 +137,8 @@ class Worker:
         """Handles a control message in order of arrival, so every call that it may refer to has already been received."""
         if isinstance(message, task_pb2.Template):  # the template will not be used again
             self.entries.pop(message.id, None)
-            self.work.templates.pop(message.id, None)
+            if (template := self.work.templates.pop(message.id, None)) is not None:
+                self.definitions.release(template)
         if not isinstance(message, session_pb2.CancelTask):
             return  # ActorGone: the process has only one actor, and the node stops the process
         if self.lanes is not None:
@@ -196,7 +199,7 @@ class Worker:
 
                 entry = contract.entry(template)
             else:
-                entry = Entry(template, None if template.kind == METHOD else run.load(self.session, template))
+                entry = Entry(template, None if template.kind == METHOD else self.definitions.load(template))
             self.entries[number] = entry
         return entry
 
@@ -470,7 +473,7 @@ class Worker:
             return self.actor_repr or short_name(self.actor_template.name), task_id
         if task is None:
             return "", b""
-        return task.template.options.name or short_name(task.template.name), task_id
+        return task.display_name or short_name(task.template.name), task_id
 
     def own_handle(self) -> ActorHandle[Any]:
         """Returns a handle of the actor of this process, which does not keep it alive."""

@@ -144,7 +144,7 @@ class Sum(_OnColumn):
             values = values.cast(pa.int64()) if values.type.bit_width < 64 else values
             low, high = pc.bit_wise_and(values, pa.scalar(2**32 - 1, values.type)), pc.shift_right(values, pa.scalar(32, values.type))
             return [self._reduce(groups, low, "sum"), groups.reduce(high.cast(pa.int64()).fill_null(0), "sum")]
-        return [self._reduce(groups, values, "sum"), columns.to_arrow(np.zeros(groups.count, np.int64))]
+        return [self._reduce(groups, values, "sum"), columns.to_arrow(np.zeros(groups.count, np.int8))]  # narrow, because states are stored
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         return self._halves(groups, self._numbers(block))

@@ -20,8 +20,8 @@ The session's lock guards all state. Finalizers take no lock.
 """
 
 from mobula._session.store.layout import read_stored, stored_size, write_stored
-from mobula._session.store.memory import PAGE, copy
+from mobula._session.store.memory import PAGE, copy_all
 from mobula._session.store.segment import Extents, WritableSegment, check
 from mobula._session.store.store import Store
 
-__all__ = ["PAGE", "Extents", "WritableSegment", "Store", "check", "copy", "read_stored", "stored_size", "write_stored"]
+__all__ = ["PAGE", "Extents", "WritableSegment", "Store", "check", "copy_all", "read_stored", "stored_size", "write_stored"]

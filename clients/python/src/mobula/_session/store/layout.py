@@ -5,7 +5,7 @@ from __future__ import annotations
 from struct import Struct
 
 from mobula._session.shared_types import REFS_MAX, Buffer, PackedValue
-from mobula._session.store.memory import copy
+from mobula._session.store.memory import copy_all
 from mobula._wire.frames import ProtocolError
 from mobula._wire.hot import split_ids
 
@@ -33,14 +33,16 @@ def write_stored(packed: PackedValue, memory: memoryview, address: int) -> None:
     at = _HEAD_SIZE
     _HEAD.pack_into(memory, 0, _MAGIC, len(memory), len(packed.meta), len(packed.buffers), len(packed.refs))
     lengths = b"".join(len(buffer).to_bytes(8, "little") for buffer in packed.buffers)
+    parts: list[tuple[int, Buffer]] = []
     for part in (lengths, b"".join(packed.refs), packed.meta):
-        copy(memory[at:], address + at, part)
+        parts.append((at, part))
         at += len(part)
     for buffer in packed.buffers:
         start = at + 63 & ~63
         memory[at:start] = bytes(start - at)
-        copy(memory[start:], address + start, buffer)
+        parts.append((start, buffer))
         at = start + len(buffer)
+    copy_all(memory, address, parts)
 
 
 def stored_parts(packed: PackedValue) -> list[Buffer]:

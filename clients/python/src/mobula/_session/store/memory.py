@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import mmap
 import os
+import resource
 import threading
 import weakref
 from collections.abc import Callable
@@ -18,6 +20,9 @@ _SPLIT = 4 << 20
 """A copy of at least this many bytes is split between two threads."""
 _RELEASE_GIL = 256 << 10
 """A copy of at least this many bytes releases the GIL."""
+
+_DESCRIPTORS_MAX = 256
+"""How many mappings keep their descriptor. They also take at most a sixteenth of the process's limit."""
 
 _MADV_HUGEPAGE, MADV_POPULATE_WRITE = 14, 23
 _MAP_FAILED = ctypes.c_void_p(-1).value
@@ -47,30 +52,42 @@ def memfd_create(name: str, flags: int) -> int:
     return fd
 
 
-def _map(fd: int, length: int, protection: int) -> int:
+def _map(fd: int, length: int, protection: int, flags: int, offset: int) -> int:
     """Maps a file and returns the address. Raises OSError."""
-    address = libc.mmap(None, length, protection, mmap.MAP_SHARED, fd, 0)
+    address = libc.mmap(None, length, protection, flags, fd, offset)
     if address is None or address == _MAP_FAILED:
         error = ctypes.get_errno()
         raise OSError(error, f"map {length} bytes of shared memory: {os.strerror(error)}")
     return int(address)
 
 
+_with_descriptor: set[int] = set()  # the ids of the mappings that keep a descriptor
+
+
 class Mapping:
     """A mapped segment, unmapped when nothing refers to it any more."""
 
-    __slots__ = ("_munmap", "address", "length")
+    __slots__ = ("__weakref__", "_close", "_munmap", "address", "fd", "length")
 
-    def __init__(self, fd: int, length: int, protection: int) -> None:
-        self._munmap = libc.munmap
-        self.length = 0
-        self.address = _map(fd, length, protection)
+    def __init__(self, fd: int, length: int, protection: int, flags: int = mmap.MAP_SHARED, offset: int = 0) -> None:
+        self._munmap, self._close = libc.munmap, libc.close
+        self.length, self.fd = 0, -1
+        self.address = _map(fd, length, protection, flags, offset)
         self.length = length
         libc.madvise(self.address, length, _MADV_HUGEPAGE)  # a failure is harmless
 
-    def __del__(self) -> None:
+    def keep_descriptor(self, fd: int) -> None:
+        """Keeps a duplicate of the segment's descriptor in `fd`, for private mappings. Does nothing if descriptors are scarce."""
+        if len(_with_descriptor) < min(_DESCRIPTORS_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 16):
+            _with_descriptor.add(id(self))
+            self.fd = libc.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
+
+    def __del__(self, with_descriptor: set[int] = _with_descriptor) -> None:
         if self.length:
             self._munmap(self.address, self.length)
+        with_descriptor.discard(id(self))
+        if self.fd >= 0:
+            self._close(self.fd)
 
 
 # Array types by the exponent of their length: views are slices of an array that is longer than its block, so that few types are needed.
@@ -95,6 +112,12 @@ _alive: dict[weakref.ref[ctypes.Array[ctypes.c_ubyte]], View] = {}
 
 def view_of(mapping: Mapping, offset: int, length: int, hold: object) -> tuple[memoryview, View]:
     """Returns a read-only view of part of a mapping, and the object that keeps the mapping and the hold while the view exists."""
+    memory, view = writable_view_of(mapping, offset, length, hold)
+    return memory.toreadonly(), view
+
+
+def writable_view_of(mapping: Mapping, offset: int, length: int, hold: object) -> tuple[memoryview, View]:
+    """Is like `view_of`, for a mapping that may be written."""
     exponent = length.bit_length()
     kind = _arrays.get(exponent)
     if kind is None:
@@ -103,7 +126,7 @@ def view_of(mapping: Mapping, offset: int, length: int, hold: object) -> tuple[m
     view = View(array, _alive.pop)
     view.mapping, view.hold = mapping, hold
     _alive[view] = view
-    return memoryview(array).cast("B")[:length].toreadonly(), view
+    return memoryview(array).cast("B")[:length], view
 
 
 class _PyBuffer(ctypes.Structure):
@@ -122,6 +145,16 @@ class _PyBuffer(ctypes.Structure):
         ("suboffsets", ctypes.c_void_p),
         ("internal", ctypes.c_void_p),
     )
+
+
+def address_of(source: Buffer) -> int:
+    """Returns the address of a buffer's first byte."""
+    buffer = _PyBuffer()
+    ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(source), ctypes.byref(buffer), 0)
+    try:
+        return int(buffer.buf or 0)
+    finally:
+        ctypes.pythonapi.PyBuffer_Release(ctypes.byref(buffer))
 
 
 def split(start: int, length: int, work: Callable[[int, int], object]) -> None:
@@ -148,16 +181,22 @@ def split(start: int, length: int, work: Callable[[int, int], object]) -> None:
         raise errors[0]
 
 
-def copy(memory: memoryview, address: int, source: Buffer) -> None:
-    """Copies source to the start of memory, which begins at address."""
-    size = source.nbytes if isinstance(source, memoryview) else len(source)
-    if size < _RELEASE_GIL:
-        memory[:size] = source
-        return
-    buffer = _PyBuffer()
-    ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(source), ctypes.byref(buffer), 0)
-    try:
-        base = buffer.buf or 0
-        split(0, size, lambda at, length: ctypes.memmove(address + at, base + at, length))
-    finally:
-        ctypes.pythonapi.PyBuffer_Release(ctypes.byref(buffer))
+def copy_all(memory: memoryview, address: int, sources: list[tuple[int, Buffer]]) -> None:
+    """Copies each source to its offset in memory, which begins at address. The offsets must ascend."""
+    large: list[tuple[int, int, memoryview]] = []  # no other thread can resize a source while its view exists
+    for offset, source in sources:
+        view = memoryview(source)
+        if view.nbytes < _RELEASE_GIL:
+            memory[offset : offset + view.nbytes] = view
+        else:
+            large.append((offset, address_of(view), view))
+
+    def copy_range(start: int, length: int) -> None:
+        for offset, base, view in large:
+            low, high = max(start, offset), min(start + length, offset + view.nbytes)
+            if low < high:
+                ctypes.memmove(address + low, base + low - offset, high - low)
+
+    if large:
+        first, (last, _, view) = large[0][0], large[-1]
+        split(first, last + view.nbytes - first, copy_range)

@@ -83,6 +83,7 @@ class WritableSegment:
             fcntl.fcntl(self.fd, _ADD_SEALS, seals | _SEAL_FUTURE_WRITE)
         except OSError:  # a kernel before 5.1
             fcntl.fcntl(self.fd, _ADD_SEALS, seals)
+        self.mapping.keep_descriptor(self.fd)
         self.memory = memoryview((ctypes.c_ubyte * length).from_address(self.mapping.address)).cast("B")
         self.backed = 0
         self.extents = Extents(length // PAGE)

@@ -8,10 +8,12 @@ import mmap
 import os
 import time
 import weakref
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.shared_types import Moved, PackedValue, Stored, StoreFull, Waiter
+from mobula._session.store import private
 from mobula._session.store.layout import check_refs, read_stored, stored_size, write_stored
 from mobula._session.store.memory import Mapping, View, view_of
 from mobula._session.store.segment import WritableSegment, check
@@ -41,8 +43,9 @@ _NO_ROOM = (
 class Store:
     """The session's client of the object store. The session creates it on first use."""
 
-    def __init__(self, session: Connection) -> None:
+    def __init__(self, session: Connection, store_bytes: int) -> None:
         self._session = session
+        self._private_max = store_bytes // 2
         # Guarded by the session's lock.
         self._writable: dict[int, WritableSegment] = {}  # oldest first
         self._readable: dict[int, Mapping | None] = {}  # segments that the node announced; None if this process could not map the segment
@@ -78,6 +81,8 @@ class Store:
             with session.lock:
                 self._arguments.setdefault(handle, []).append((oid, view))
         meta, buffers, refs = read_stored(memory)
+        if buffers and not refs and not block.prefer_copy:  # a private mapping would keep the objects and actors of the refs alive
+            memory.obj.map_private = partial(private.map_buffer, mapping, self._private_max)  # type: ignore[attr-defined]
         return Stored(value.format, meta, buffers, refs, memory)
 
     def _mapping_of(self, oid: bytes, block: value_pb2.Block) -> Mapping:
@@ -318,6 +323,8 @@ class Store:
             check(fd, length, sealed=not announced.file)
             try:
                 mapping = Mapping(fd, length, mmap.PROT_READ)
+                if not announced.file:
+                    mapping.keep_descriptor(fd)
             except OSError as e:  # too many mappings; reading a value from this segment raises an error
                 if interrupts(e):
                     raise
@@ -342,6 +349,7 @@ class Store:
             return
         self._wanted = False
         gc.collect()
+        private.detach_all()
         self._session.flush()
         with self._session.lock:
             self._unpin_unread()

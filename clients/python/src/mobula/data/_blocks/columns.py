@@ -77,6 +77,14 @@ def _flat(values: Array) -> Column:
     return pa.Array.from_buffers(pa.from_numpy_dtype(values.dtype), len(values), [None, pa.py_buffer(values)])
 
 
+def with_nulls(numbers: Array, is_valid: Array) -> Column:
+    """Returns a column of numbers that is null where a mask is false."""
+    column = _flat(numbers)
+    if is_valid.all():
+        return column
+    return pa.Array.from_buffers(column.type, len(column), [pa.py_buffer(np.packbits(is_valid, bitorder="little")), column.buffers()[1]])
+
+
 def _tensors(values: Array) -> Column:
     storage = pa.FixedSizeListArray.from_arrays(_flat(values.reshape(-1)), math.prod(values.shape[1:]))
     return pa.ExtensionArray.from_storage(pa.fixed_shape_tensor(storage.type.value_type, values.shape[1:]), storage)
@@ -213,6 +221,11 @@ def to_numpy(column: Column, *, writable: bool = False, marks: bool = False) -> 
         if marks and is_number and column.null_count:
             array = missing.marked(array, to_numpy(column.is_null()), missing.NULL)
     return array.copy() if writable and not array.flags.writeable else array
+
+
+def to_mask(column: Column) -> Array:
+    """Returns a column of booleans without nulls as an array, without importing pandas."""
+    return to_numpy(column.cast(pa.uint8())).view(np.bool_)
 
 
 def _arrays(lists: Column, writable: bool, marks: bool) -> Array:

@@ -7,10 +7,14 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from mobula.data._blocks import columns, tables
+from mobula.data._blocks import columns, reduction, sorting, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
+
+_SAMPLE_ROWS = 2048
+_HASHED_KEYS_MAX = 100_000
+"""A hash table with more keys outgrows the CPU's caches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,14 +33,16 @@ class Order:
             raise ValueError(f"column {name!r} cannot be a key: values of type {values.type} have no order")
         return values
 
-    def indices(self, keys: Block) -> Column:
+    def indices(self, keys: Block) -> Array:
         """Returns the numbers of the rows of keys in their order. Equal rows keep theirs."""
+        if sorting.is_faster_than_arrow(keys):
+            return sorting.SortedKeys(keys, self.descending).rows
         ways = ["descending" if down else "ascending" for down in self.descending or [False] * len(self.names)]
-        return pc.sort_indices(keys.combine_chunks(), sort_keys=list(zip(keys.column_names, ways, strict=True)))
+        return columns.to_numpy(pc.sort_indices(keys.combine_chunks(), sort_keys=list(zip(keys.column_names, ways, strict=True)))).view(np.int64)
 
     def sort(self, block: Block) -> Block:
         """Returns a block in this order."""
-        return tables.take(block, columns.to_numpy(self.indices(self.keys(block)))) if len(block) and self.names else block
+        return tables.take(block, self.indices(self.keys(block))) if len(block) and self.names else block
 
     def partition(self, block: Block, bounds: Block, places: Array | None = None) -> list[Array]:
         """Returns the numbers of the rows before the first of some sorted keys, of those from there to before the second, and so on.
@@ -46,11 +52,11 @@ class Order:
         # The bounds are sorted together with the rows. The sort is stable, so a bound keeps its place among the rows that equal it.
         keys = tables.concat([bounds, self.keys(block)])
         if places is None:
-            order = columns.to_numpy(self.indices(keys))
+            order = self.indices(keys)
         else:
             merged: Array = np.insert(np.arange(len(bounds), len(keys)), places.clip(0, len(block)), np.arange(len(bounds)))
-            order = merged[columns.to_numpy(self.indices(tables.take(keys, merged)))]
-        order = order.astype(np.int64) - len(bounds)
+            order = merged[self.indices(tables.take(keys, merged))]
+        order = order - len(bounds)
         return [order[start + 1 : stop] for start, stop in pairwise([-1, *np.flatnonzero(order < 0), len(order)])]
 
 
@@ -70,6 +76,8 @@ def _plain(values: Column) -> Column:
     values = columns.decoded(values)
     if isinstance(values.type, pa.BaseExtensionType) and not columns.special(values.type):
         return columns.whole(values).storage
+    if pa.types.is_decimal(values.type) and values.type.bit_width < 128:
+        return values.cast(pa.decimal128(values.type.precision, values.type.scale))
     return values.cast(pa.float32()) if pa.types.is_float16(values.type) else values
 
 
@@ -113,23 +121,21 @@ class Groups:
 
     Attributes:
         count: how many groups there are.
-        ids: for each row the number of its group. Groups are numbered in the order of their first rows.
+        ids: for each row the number of its group.
+        is_sorted: the groups are numbered in the order of their keys. Otherwise they are numbered in the order of their first rows.
     """
 
     def __init__(self, block: Block, names: Sequence[str]) -> None:
         self._names, self._block = names, block
-        self.ids: Array = np.zeros(len(block), np.int64)
-        self.count = 1
-        for values in Order(names).keys(block).columns:
-            ids, count = _numbered(values)
-            self.ids, self.count = _numbered(columns.to_arrow(self.ids * count + ids)) if self.count > 1 else (ids, count)
+        keys = Order(names).keys(block)
+        self.is_sorted = _has_many_keys(keys) and sorting.has_direct_codes(keys)
+        self.ids: Array
+        self.ids, self._firsts = _by_sorting(keys) if self.is_sorted else _by_hashing(keys, len(block))
+        self.count = len(self._firsts)
 
     def keys(self) -> dict[str, Column]:
         """Returns the key columns, with one row for each group."""
-        if not self._names:
-            return {}
-        first = _firsts(self.ids, self.count)
-        return {name: columns.take(columns.decoded(self._block.column(name)), first) for name in self._names}
+        return {name: columns.take(columns.decoded(self._block.column(name)), self._firsts) for name in self._names}
 
     def sizes(self) -> Column:
         """Returns how many rows each group has."""
@@ -137,11 +143,7 @@ class Groups:
 
     def reduce(self, values: Column, function: str, *, skip_nulls: bool = True) -> Column:
         """Returns the "sum", "min", "max", "mean" or "count" of each group's values."""
-        options: Any = None if function == "count" else pc.ScalarAggregateOptions(skip_nulls=skip_nulls)
-        if self.count == 1:
-            return pa.repeat(pc.call_function(function, [values], options), 1)
-        grouped = tables.table({"id": columns.to_arrow(self.ids), "value": values}).group_by("id", use_threads=False)
-        return grouped.aggregate([("value", function, options)]).sort_by("id").column(f"value_{function}")
+        return reduction.reduce(self.ids, self.count, values, function, skip_nulls)
 
     def each(self, rows: Block) -> Iterator[Block]:
         """Yields each group's part of a block or a column."""
@@ -149,6 +151,37 @@ class Groups:
             rows = (tables.take if isinstance(rows, pa.Table) else columns.take)(rows, np.argsort(self.ids, kind="stable"))
         for start, stop in pairwise([0, *np.cumsum(columns.to_numpy(self.sizes()))]):
             yield rows.slice(start, stop - start)
+
+
+def _has_many_keys(keys: Block) -> bool:
+    """Reports whether a block has so many different keys that sorting groups them faster than hashing. Equal blocks get equal answers."""
+    if len(keys) < 8 * _SAMPLE_ROWS:
+        return False
+    sample = tables.take(keys, np.random.default_rng(0).choice(len(keys), _SAMPLE_ROWS, replace=False))
+    sizes = np.bincount(_by_hashing(sample, len(sample))[0])
+    once, twice = np.count_nonzero(sizes == 1), np.count_nonzero(sizes == 2)
+    return bool(once**2 / (2 * (twice + 1)) > _HASHED_KEYS_MAX)  # the Chao1 estimate, which a few frequent keys do not distort
+
+
+def _by_sorting(keys: Block) -> tuple[Array, Array]:
+    """Returns each row's group and each group's first row, with the groups in the order of their keys."""
+    order = sorting.SortedKeys(keys)
+    starts = order.starts()
+    ids: Array = np.empty(len(keys), np.int64)
+    ranks = starts.astype(np.int64)
+    ranks[0] = 0
+    ids[order.rows] = np.cumsum(ranks, out=ranks)
+    return ids, order.rows.compress(starts)
+
+
+def _by_hashing(keys: Block, rows: int) -> tuple[Array, Array]:
+    """Returns each row's group and each group's first row, with the groups in the order of those rows."""
+    ids: Array = np.zeros(rows, np.int64)
+    count = 1
+    for values in keys.columns:
+        own_ids, own_count = _numbered(values)
+        ids, count = _numbered(columns.to_arrow(ids * own_count + own_ids)) if count > 1 else (own_ids, own_count)
+    return ids, _firsts(ids, count) if count > 1 else np.zeros(1, np.int64)
 
 
 def _numbered(values: Column) -> tuple[Array, int]:

@@ -97,7 +97,7 @@ class Exchange:
             for bundle, first_row in self._bundles(side.copy())
         ]
         sample = gather(list(run_stage(self._run, f"{self._name}: sample", work, ())))
-        ranks = columns.to_numpy(orders[0].indices(sample.drop_columns(_ROW)))
+        ranks = orders[0].indices(sample.drop_columns(_ROW))
         chosen = tables.take(sample, ranks[np.arange(1, partitions) * len(sample) // partitions])
         is_skewed = _most_frequent(sample.drop_columns(_ROW)) > max(1, len(sample) // (partitions * 8))
         return chosen.drop_columns(_ROW), columns.to_numpy(chosen.column(_ROW), writable=True) if is_skewed else None

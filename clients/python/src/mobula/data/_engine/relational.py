@@ -10,7 +10,8 @@ from typing import Literal, TypeAlias
 
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.columns import Column
-from mobula.data._blocks.keys import AnyOrder, Groups, Order, distinct, normalized
+from mobula.data._blocks.keys import AnyOrder, Groups, Order, distinct
+from mobula.data._blocks.matching import Matches
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.exchange import ByKey
 from mobula.data._engine.plan import Node, then
@@ -67,12 +68,12 @@ def _results(keys: Sequence[str], aggregations: Sequence[Aggregation], block: Bl
         seen[each.name] += 1
         name = each.name if seen[each.name] == 1 else f"{each.name}_{seen[each.name]}"
         named[name] = each.results(groups, [block.column(state) for state in block.column_names if state.startswith(_prefix(at))])
-    return Order(keys).sort(tables.table(named))
+    return tables.table(named) if groups.is_sorted else Order(keys).sort(tables.table(named))
 
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """Joins two blocks. Arrow sees only keys and the numbers of rows, since it cannot carry lists or tensors through a join."""
+    """Joins two blocks. The rows of the result are in the order of their keys."""
 
     how: JoinType
     left: Order
@@ -82,10 +83,13 @@ class Join:
 
     def __call__(self, left: Block, right: Block) -> Block:
         left, right = _with_keys(left, self.left), _with_keys(right, self.right)
-        pairs = self._pairs(left, right)
+        matches = Matches(self.left.keys(left), self.right.keys(right))
         if self.how.endswith(("semi", "anti")):
-            return left.take(pairs["left"]) if self.how.startswith("left") else right.take(pairs["right"])
-        left, right = left.take(pairs["left"]), right.take(pairs["right"])
+            is_left = self.how.startswith("left")
+            return (left if is_left else right).take(matches.rows(left=is_left, matched=self.how.endswith("semi")))
+        lefts, rights = matches.pairs(all_left=self.how in ("left_outer", "full_outer"), all_right=self.how in ("right_outer", "full_outer"))
+        del matches  # or it would stay in memory beside the result
+        left, right = left.take(lefts), right.take(rights)
         if self.how == "full_outer":
             for own, other in zip(self.left.names, self.right.names, strict=True):
                 left = tables.with_column(left, own, _coalesced(left[own], right[other]))
@@ -101,16 +105,6 @@ class Join:
         if len(set(names)) < len(names):
             raise ValueError(f"with these suffixes a join has two columns with the same name: {names}")
         return pa.Table.from_arrays([*left.columns, *right.columns], names=names)
-
-    def _pairs(self, left: Block, right: Block) -> Block:
-        keys = tables.concat([self.left.keys(left), self.right.keys(right)])  # which gives both sides the same types
-        keys = keys.cast(pa.schema(field.with_type(pa.int8()) if pa.types.is_null(field.type) else field for field in keys.schema))
-        keys = tables.table({name: normalized(keys[name]) for name in keys.column_names})
-        lefts = keys.slice(0, len(left)).append_column("left", columns.to_arrow(np.arange(len(left))))
-        rights = keys.slice(len(left)).append_column("right", columns.to_arrow(np.arange(len(right))))
-        pairs = lefts.join(rights, keys.column_names, join_type=self.how.replace("_", " "), use_threads=False)
-        # With the keys first, the order does not depend on where the partitions begin.
-        return pairs.sort_by([(name, "ascending") for name in (*keys.column_names, "left", "right") if name in pairs.column_names])
 
 
 def _coalesced(first: Column, second: Column) -> Column:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
 import mobula
+from mobula._calls import slow_imports
 from mobula.data._engine.compute import ActorPoolStrategy
 from mobula.data._engine.parts import Work
 from mobula.data._engine.position import Position
@@ -54,15 +55,17 @@ class Workers(Protocol):
         ...
 
 
-def _remote_steps(options: Mapping[str, Any]) -> Any:
+def _remote_steps(imports: tuple[str, ...], options: Mapping[str, Any]) -> Any:
     remote: Any = mobula.remote
-    return remote(**_AHEAD, **options)(run_steps)
+    function = remote(**_AHEAD, **options)(run_steps)
+    function._code.imports = imports
+    return function
 
 
 @functools.lru_cache(maxsize=256)
-def _shared_remote_steps(**options: Any) -> Any:
+def _shared_remote_steps(imports: tuple[str, ...], /, **options: Any) -> Any:
     """Spares a program that runs a dataset in a loop the definition of a function for each run."""
-    return _remote_steps(options)
+    return _remote_steps(imports, options)
 
 
 class Tasks:
@@ -72,7 +75,8 @@ class Tasks:
         self.width = width
         self._steps = mobula.put(steps)
         plain = all(isinstance(value, str | int | float) for value in options.values())
-        self._function = _shared_remote_steps(**options) if plain else _remote_steps(options)
+        imports = slow_imports.predict(steps)
+        self._function = _shared_remote_steps(imports, **options) if plain else _remote_steps(imports, options)
         self._running: set[Stream] = set()
 
     def has_room(self) -> bool:
@@ -134,6 +138,7 @@ class Pool:
     def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int) -> None:
         remote: Any = mobula.remote
         self._class = remote(**{**_ACTOR_DEFAULTS, **options})(MapWorker)
+        self._class._code.imports = slow_imports.predict(steps)
         self._steps = mobula.put(steps)
         self._size_max = size_max
         self._depth = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))

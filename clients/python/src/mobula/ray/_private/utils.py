@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from mobula.ray._private._machine import Machine
+from mobula._machine import Machine
 
 __all__ = ["binary_to_hex", "get_num_cpus", "get_or_create_event_loop", "get_system_memory", "get_used_memory", "hex_to_binary"]
 

@@ -38,6 +38,13 @@ export declare type Block = Message<"mobula.v1.Block"> & {
    * @generated from field: uint64 size = 3;
    */
   size: bigint;
+
+  /**
+   * Node to client: pinned objects fill more than half of the store. A reader that can choose should copy the value instead of keeping it pinned.
+   *
+   * @generated from field: bool prefer_copy = 4;
+   */
+  preferCopy: boolean;
 };
 
 /**
@@ -66,6 +73,13 @@ export declare type BlockJson = {
    * @generated from field: uint64 size = 3;
    */
   size?: string;
+
+  /**
+   * Node to client: pinned objects fill more than half of the store. A reader that can choose should copy the value instead of keeping it pinned.
+   *
+   * @generated from field: bool prefer_copy = 4;
+   */
+  preferCopy?: boolean;
 };
 
 /**

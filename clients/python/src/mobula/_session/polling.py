@@ -1,0 +1,26 @@
+"""Decides whether a session may poll at all. `mobula._wire.poller` decides for each wait."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from mobula._machine import Machine
+
+_QUOTA = Machine().cpu_quota()
+"""It is read during the import, so that a zygote reads it once for all of its workers."""
+
+
+def is_allowed(setting: str, cores: int, quota: float) -> bool:
+    """Reports whether a process may poll, from the value of MOBULA_BUSY_POLL, the cores of its affinity and its quota in CPUs.
+
+    If the quota is below the cores, polling on an idle core uses CPU time that tasks may need.
+    """
+    if setting in ("0", "1"):
+        return setting == "1"
+    return 1 < cores <= quota
+
+
+def may_poll() -> bool:
+    """Reports whether this process may poll. The rules depend on Linux's scheduler."""
+    return sys.platform == "linux" and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), len(os.sched_getaffinity(0)), _QUOTA)

@@ -1,0 +1,109 @@
+"""Pickles torch's CPU tensors with their bytes out of band. Import this module only after the program has imported torch.
+
+The result equals that of plain pickle. In particular, each tensor gets a storage of its own, even if it shared a storage in the sender. The bytes of
+a shared storage are sent only once. Stored pickles contain the names of the ``load_`` functions, so those names must not change.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import pickle
+from collections.abc import Callable
+from functools import cache
+from typing import Any
+
+import torch
+
+from mobula._values.kinds import wants_plain_pickle
+
+_OUT_OF_BAND_MIN = 8 << 10
+"""A smaller storage is copied into the pickle."""
+_MAPPED_MIN = 256 << 10
+"""A smaller storage is copied by its reader, which is faster than a mapping."""
+_CPU = torch.device("cpu")
+
+Contents = dict[tuple[int, int], tuple[object, tuple[object]]]
+"""The storages in one pickle, by address and length. An entry keeps its storage alive, so that no other storage gets the address."""
+
+
+def _reduce_tensor(tensor: Any, contents: Contents) -> Any:
+    """Reduces an ordinary tensor. torch reduces all other tensors, either to ordinary tensors or to typed storages."""
+    if (
+        not tensor.is_cpu
+        or tensor.layout is not torch.strided
+        or tensor.is_quantized
+        or tensor.is_nested
+        or tensor.is_conj()
+        or tensor.is_neg()
+        or tensor.__dict__
+        or tensor._backward_hooks
+        or any(getattr(tensor, "names", ()))
+    ):
+        return NotImplemented
+    content = _content(tensor.untyped_storage(), contents)
+    if content is None:
+        return NotImplemented
+    return load_tensor, (content, _name_of(tensor.dtype), tensor.storage_offset(), tuple(tensor.shape), tensor.stride(), tensor.requires_grad)
+
+
+def _reduce_storage(typed: Any, contents: Contents) -> Any:
+    storage = typed._untyped_storage
+    content = _content(storage, contents) if storage.device == _CPU else None
+    return NotImplemented if content is None else (load_storage, (content, _name_of(typed.dtype)))
+
+
+REDUCERS: dict[type, Callable[[Any, Contents], Any]] = {torch.Tensor: _reduce_tensor, torch.TypedStorage: _reduce_storage}
+
+
+@cache
+def _name_of(dtype: object) -> str:
+    return str(dtype).removeprefix("torch.")
+
+
+@cache
+def _array_type(exponent: int) -> Any:
+    return ctypes.c_ubyte * (1 << exponent)
+
+
+def _content(storage: Any, contents: Contents) -> tuple[object] | None:
+    """Returns the bytes of a storage in a tuple, because pickle memoizes a tuple but not a buffer. Returns None if the storage has no memory."""
+    address, size = key = storage.data_ptr(), storage.nbytes()
+    if size and not address:
+        return None
+    if key not in contents:
+        data: object
+        if size < _OUT_OF_BAND_MIN:
+            data = ctypes.string_at(address, size)
+        else:  # Tensor.numpy would be simpler, but it forbids the sender to resize the tensor afterwards
+            array = _array_type(size.bit_length()).from_address(address)
+            array.storage = storage
+            data = pickle.PickleBuffer(memoryview(array).cast("B")[:size].toreadonly())
+        contents[key] = storage, (data,)
+    return contents[key][1]
+
+
+def load_tensor(content: tuple[Any], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> object:
+    """Creates the tensor that `_reduce_tensor` has reduced."""
+    tensor = torch.empty(0, dtype=getattr(torch, dtype), device=_CPU).set_(_writable_storage(content[0]), offset, shape, strides)
+    if requires_grad:
+        tensor.requires_grad = True
+    return tensor
+
+
+def load_storage(content: tuple[Any], dtype: str) -> object:
+    """Creates the storage that `_reduce_storage` has reduced."""
+    return torch.TypedStorage(wrap_storage=_writable_storage(content[0]), dtype=getattr(torch, dtype), _internal=True)
+
+
+def _writable_storage(data: Any) -> Any:
+    """Returns a storage with these bytes. A write to it changes nothing else."""
+    view = memoryview(data)
+    size = view.nbytes
+    if size >= _MAPPED_MIN and not wants_plain_pickle():
+        map_private = getattr(view.obj, "map_private", None)  # the client of the object store sets it
+        if map_private is not None and (mapped := map_private(view)) is not None:
+            return torch.frombuffer(mapped, dtype=torch.uint8).untyped_storage()
+    storage = torch.UntypedStorage(size, device=_CPU)
+    if size:
+        memoryview(_array_type(size.bit_length()).from_address(storage.data_ptr())).cast("B")[:size] = view
+    return storage

@@ -1,0 +1,54 @@
+"""The workloads of a script that does not import torch: ``python without_torch.py SYSTEM WORKLOAD...``."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from measuring import Figures, main, start_workers, timed
+
+
+@dataclass
+class Config:
+    name: str
+    rate: float
+    steps: int
+
+
+def distance(config: Config) -> float:
+    return config.rate * config.steps
+
+
+def instances(system: Any) -> Figures:
+    configs = [Config(f"trial {i}", 0.5, i) for i in range(2_000)]
+    submit = system.task(distance)
+    start_workers(system, None)
+    return timed(lambda: system.get([submit(config) for config in configs]), lambda got: got == list(map(distance, configs)))
+
+
+def double(number: int) -> int:
+    return 2 * number
+
+
+def options(system: Any) -> Figures:
+    remote, numbers = system.ray.remote(double), range(4_000)
+    start_workers(system, None)
+    return timed(lambda: system.get([remote.options(name=f"call {i}").remote(i) for i in numbers]), lambda got: got == list(map(double, numbers)))
+
+
+class Simulator:
+    def __init__(self) -> None:
+        self.position = 0
+
+    def step(self, action: int) -> int:
+        self.position += action
+        return self.position
+
+
+def calls(system: Any) -> Figures:
+    (step,) = system.actors(Simulator, 1)
+    system.get(step(0))  # waits for the process
+    positions = list(range(1, 5_001))
+    return timed(lambda: [system.get(step(1)) for _ in positions], lambda got: got == positions)
+
+
+if __name__ == "__main__":
+    main({"dataclass": instances, "options": options, "calls": calls})
