@@ -43,12 +43,16 @@ def node_of_a_new_driver(*address: str) -> str:
 def test_every_process_has_the_same_address_of_the_cluster(cluster: tuple[Node, Node]) -> None:
     head, member = cluster
     address = mobula.get_runtime_context().gcs_address
-    assert address == head.join_arguments()[1] == mobula.init(ignore_reinit_error=True)["address"]
+    assert address == head.join_arguments()[1]
     assert on("member", lambda: mobula.get_runtime_context().gcs_address) == address
     assert on("member", node_of_a_new_driver, address) == member.id
     assert on("member", lambda: len(state.list_nodes(address=address))) == 2
     assert on("member", lambda: mobula.get_runtime_context().worker.node.get_session_dir_path()) == str(member.directory)
     assert f"[{address}]" in head.must("submit", "--", "sh", "-c", 'echo "[$RAY_ADDRESS]"')
+
+
+def test_init_returns_that_address(cluster: tuple[Node, Node]) -> None:
+    assert mobula.init(ignore_reinit_error=True)["address"] == cluster[0].join_arguments()[1]
 
 
 def test_a_remote_driver_has_that_address_too(cluster: tuple[Node, Node]) -> None:
