@@ -12,7 +12,7 @@ import pytest
 
 from mobula import data
 from mobula.data import aggregate as agg
-from mobula.data._blocks import reduction
+from mobula.data._blocks import matching, reduction
 from mobula.data._blocks.keys import Groups, Order
 from mobula.data._blocks.sorting import SortedKeys
 from mobula.data._engine.relational import Join
@@ -120,6 +120,15 @@ def test_blocks_are_joined_as_duckdb_joins_them(sql, kind, seed):
         keys, numbers, order = ", ".join(domains), ", ".join(names), Order(list(domains))
         expected = sql(f"SELECT {numbers} FROM {sides} USING ({keys}) ORDER BY {keys}, {numbers}", l=left, r=right)
         assert Join(how, order, order, "", "")(left, right).select(names).to_pydict() == expected.to_pydict(), how
+
+
+def test_a_join_with_a_small_side_sorts_only_rows_that_may_match(monkeypatch):
+    sizes, order = [], Order(["k"])
+    monkeypatch.setattr(matching, "SortedKeys", lambda keys: sizes.append(len(keys)) or SortedKeys(keys))
+    large, small = pa.table({"k": np.arange(1000)}), pa.table({"k": pa.array([7, 3, -1], pa.int8())})
+    for sides in (large, small), (small, large):
+        assert Join("inner", order, order, "", "")(*sides)["k"].to_pylist() == [3, 7]
+    assert sizes == [5, 5]
 
 
 @pytest.mark.parametrize("kind", [pa.decimal32(8, 1), pa.decimal64(12, 1)], ids=str)

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.columns import Array, Column
+from mobula.data._blocks.keys import Order, normalized
 from mobula.data._blocks.sorting import SortedKeys
 from mobula.data._blocks.tables import Block
-from mobula.data._lazy import np
+from mobula.data._lazy import np, pa, pc
+
+_LARGER_MIN = 16
+"""If one side has so many times the rows of the other, a hash lookup of its keys costs little beside sorting them."""
 
 
 class Matches:
@@ -53,6 +57,17 @@ class Matches:
         np.copyto(other, own, where=~has_match)
         other -= self._left_rows
         return columns.with_nulls(own, own < self._left_rows), columns.with_nulls(other, other >= 0)
+
+
+def candidates(block: Block, order: Order, other_keys: Block) -> Block:
+    """Returns a block without rows that cannot match a much smaller side, so that they are not sorted. Other rows without a match may remain."""
+    if len(block) <= _LARGER_MIN * len(other_keys):
+        return block
+    first = normalized(tables.concat([order.keys(block), other_keys]).column(0))
+    if pa.types.is_null(first.type):
+        return block
+    found = columns.to_mask(pc.is_in(first[: len(block)], columns.whole(first[len(block) :])))
+    return tables.take(block, np.flatnonzero(found)) if 2 * np.count_nonzero(found) < len(block) else block
 
 
 def _sorted(keys: Block) -> tuple[Array, Array]:

@@ -153,7 +153,8 @@ def _integers(values: Column) -> list[Array]:
         return [columns.to_numpy(values if pa.types.is_integer(kind) else values.cast(f"int{max(8, kind.bit_width)}"))]
     if _is_short_text(values):
         return _text_integers(values)
-    return [columns.to_numpy(pc.rank(columns.whole(values), tiebreaker="dense"))]
+    encoded = columns.whole(values).dictionary_encode()  # so that a repeated key is sorted once
+    return [columns.to_numpy(pc.rank(encoded.dictionary).take(encoded.indices))]
 
 
 def _text_integers(values: Column) -> list[Array]:

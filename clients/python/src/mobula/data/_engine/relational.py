@@ -11,7 +11,7 @@ from typing import Literal, TypeAlias
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.keys import AnyOrder, Groups, Order, distinct
-from mobula.data._blocks.matching import Matches
+from mobula.data._blocks.matching import Matches, candidates
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.exchange import ByKey
 from mobula.data._engine.plan import Node, then
@@ -83,6 +83,10 @@ class Join:
 
     def __call__(self, left: Block, right: Block) -> Block:
         left, right = _with_keys(left, self.left), _with_keys(right, self.right)
+        if self.how not in ("left_outer", "left_anti", "full_outer"):
+            left = candidates(left, self.left, self.right.keys(right))
+        if self.how not in ("right_outer", "right_anti", "full_outer"):
+            right = candidates(right, self.right, self.left.keys(left))
         matches = Matches(self.left.keys(left), self.right.keys(right))
         if self.how.endswith(("semi", "anti")):
             is_left = self.how.startswith("left")
