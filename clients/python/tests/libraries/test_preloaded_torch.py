@@ -3,8 +3,13 @@
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 from support import cuda
+
+import mobula
+from mobula.train import RunConfig, ScalingConfig
+from mobula.train.torch import TorchTrainer
 
 PACKAGES = {
     "asks": "import torch\nGPUS = torch.cuda.is_available() and torch.cuda.device_count()",
@@ -46,3 +51,13 @@ def test_workers_share_the_imports_but_not_cuda_seeds_or_thread_counts(binary, t
     env.pop("OMP_NUM_THREADS", None)
     done = subprocess.run([sys.executable, "-c", PROGRAM], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 0, done.stderr
+
+
+def test_the_workers_of_a_torch_trainer_share_one_import(binary, tmp_path):
+    def train():
+        assert "libtorch_cpu" in Path(f"/proc/{os.getppid()}/maps").read_text()
+        mobula.train.report({"checked": True})
+
+    with mobula.init(num_cpus=2):
+        result = TorchTrainer(train, scaling_config=ScalingConfig(2), run_config=RunConfig(storage_path=str(tmp_path))).fit()
+    assert result.metrics["checked"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import os
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -105,7 +106,12 @@ class TrainWorker:
         return self._session.advance(answer)
 
 
-_Actor: Any = mobula.remote(TrainWorker)
+@functools.cache
+def _worker_class(imports: tuple[str, ...]) -> Any:
+    """Returns the actor class for workers that share one import of these packages."""
+    actor: Any = mobula.remote(TrainWorker)
+    actor._code.imports = imports
+    return actor
 
 
 class WorkerGroup:
@@ -125,12 +131,13 @@ class WorkerGroup:
         first = len(bundles) - reservation.size
         if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
             runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)
+        actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()))  # a subclass may change settings before the import
         try:
             for index in range(first, len(bundles)):
                 others = dict(bundles[index])
                 options = {"num_cpus": others.pop("CPU", 0), "num_gpus": others.pop("GPU", None), "memory": others.pop("memory", None)}
                 strategy = PlacementGroupSchedulingStrategy(reservation.group, index, placement_group_capture_child_tasks=False)
-                group.workers.append(_Actor.options(**options, resources=others, scheduling_strategy=strategy, runtime_env=runtime_env).remote())
+                group.workers.append(actor.options(**options, resources=others, scheduling_strategy=strategy, runtime_env=runtime_env).remote())
             group._assign_ranks(context)
             group._backend.on_start(group, config)
             group._backend.on_training_start(group, config)

@@ -57,6 +57,7 @@ class TorchConfig(BackendConfig):
 
 class _TorchBackend(Backend):
     share_cuda_visible_devices = True
+    _first_imports = ("torch",)  # `on_start` imports torch before any of the user's code runs
 
     def on_start(self, worker_group: WorkerGroup, backend_config: TorchConfig) -> None:
         worker_group.execute(_connect, backend_config, *worker_group.execute_single(0, _listen))
