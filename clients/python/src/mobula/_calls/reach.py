@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from mobula._calls import bytecode
 from mobula._calls.bytecode import Import
+from mobula._calls.refs import ObjectRef
 
 SETTINGS_CHANGE = "<settings>"
 """Stands among the names of modules where code may change what a later import does."""
@@ -39,6 +40,7 @@ class Reach:
         self.imported: set[tuple[str, bool]] = set()  # those of import statements, and whether each statement is expected to run
         self.names: set[str] = set()  # the globals and attributes that the code uses
         self.changes_settings = False
+        self.has_refs = False
         self._root = code
         self._functions = self._containers = 0
         # Each entry has an object, whether it is expected to be called, and whether it is a part of the pickle.
@@ -61,6 +63,8 @@ class Reach:
             self._function(thing, runs, pickled)
         elif issubclass(kind, type):
             self._class(thing, runs, pickled)
+        elif issubclass(kind, ObjectRef):
+            self.has_refs = True
         elif kind is type(len):
             self._note(thing.__module__, pickled)
         elif issubclass(kind, _WRAPPERS):

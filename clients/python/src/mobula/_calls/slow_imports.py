@@ -65,6 +65,8 @@ def predict(code: object, arguments: tuple[object, ...] = ()) -> tuple[str, ...]
 
 def _predict(reach: Reach) -> tuple[str, ...]:
     roots = {(name, True) for name in reach.loaded} | reach.imported
+    if reach.has_refs and "mobula._values.tensors" in sys.modules:  # This process has sent or received tensors, so the refs may have some.
+        roots.add(("torch", True))
     if "torch" not in sys.modules and "transformers" not in sys.modules and all(name in sys.modules for name, certain in roots if certain):
         return ()  # This process has the same modules without torch, so their files need not be read.
     seen: set[tuple[str, bool]] = set()
