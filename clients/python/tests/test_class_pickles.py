@@ -1,6 +1,5 @@
 """A class of the main program is pickled and loaded once, unless it changes."""
 
-import os
 import random
 import subprocess
 import sys
@@ -147,7 +146,15 @@ def test_a_class_is_sent_by_name_after_its_module_is_unregistered(monkeypatch):
     assert b"by value" not in _values.pack(module.C()).meta
 
 
-@pytest.mark.parametrize("plain", ["0", "1"])
-def test_the_switch_writes_what_earlier_versions_read(plain):
-    program = "from mobula import _values\nclass C: pass\nprint(int(b'load_class' not in _values.pack(C()).meta), end='')"
-    assert subprocess.check_output([sys.executable, "-c", program], env={**os.environ, "MOBULA_PLAIN_PICKLE": plain}, text=True) == plain
+def test_a_package_without_the_loader_reads_the_class():
+    names = {"__name__": "__main__"}
+    exec(SCRIPT, names)
+    meta = _values.pack(names["Config"](steps=7)).meta
+    assert b"load_class" in meta
+    program = """
+import pickle, sys, mobula._values
+del mobula._values.find_loader
+sys.modules["mobula._values.classes"] = sys.modules["mobula._values.loaders"] = None
+print(pickle.load(sys.stdin.buffer).total, end="")
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], input=meta) == b"14"

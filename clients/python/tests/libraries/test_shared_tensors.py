@@ -4,6 +4,7 @@ import gc
 import multiprocessing
 import pickle
 import random
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from support.eventually import eventually
 
 import mobula
 from mobula import _values
+from mobula._values import tensor_storage
 from mobula.util import state
 
 MIB = 1 << 20
@@ -129,14 +131,39 @@ def test_a_module_with_tied_weights_trains_as_after_pickle():
     assert all(map(torch.equal, mobula.get(ref).state_dict().values(), model.state_dict().values()))
 
 
-def test_only_a_shared_tensor_cannot_grow(monkeypatch):
+def test_a_shared_tensor_can_be_resized():
     sent = filled(1, MIB)
-    with pytest.raises(RuntimeError, match="not resizable"):
-        through_store(sent).resize_(2 * MIB)
-    small = through_store(filled(1, 200_000))
-    monkeypatch.setenv("MOBULA_PLAIN_PICKLE", "1")
-    for tensor in through_store(sent), small, sent:
-        assert tensor.resize_(2 * MIB)[:200_000].all()
+    ref = mobula.put(sent)
+    grown, output, freed = (mobula.get(ref) for _ in range(3))
+    assert all(map(is_shared, (grown, output, freed)))
+    view = grown[:10]
+    assert grown.resize_(2 * MIB)[:MIB].equal(sent) and not is_shared(grown)
+    grown[0] = 5
+    assert view[0] == 5
+    assert torch.cat([sent, sent], out=output.resize_(0)).sum() == 2 * MIB
+    assert freed.untyped_storage().resize_(0).nbytes() == 0  # as FSDP frees a parameter
+    assert mobula.get(ref).equal(sent.resize_(2 * MIB)[:MIB])
+
+
+def test_a_tensor_is_copied_if_the_layout_of_storages_is_unknown(monkeypatch):
+    monkeypatch.setattr(tensor_storage, "_OBJECT_BYTES", 56)
+    monkeypatch.setattr(tensor_storage, "_layout", tensor_storage._layout.__wrapped__)
+    got = through_store(filled(1, MIB))
+    assert not is_shared(got) and got.resize_(2 * MIB)[:MIB].all()
+
+
+def test_a_package_without_the_loaders_reads_tensors(monkeypatch):
+    sent = [tensor for seed in range(30) for tensor in random_tensors(random.Random(seed))]
+    ref = mobula.put(sent)
+    monkeypatch.delattr(_values, "find_loader")
+    for module in "tensors", "loaders":
+        monkeypatch.setitem(sys.modules, f"mobula._values.{module}", None)
+    assert list(map(describe, mobula.get(ref))) == list(map(describe, pickle.loads(pickle.dumps(sent))))
+
+
+def test_workers_that_get_tensors_only_through_refs_start_with_torch():
+    look = mobula.remote(lambda refs: "torch" in sys.modules)
+    assert mobula.get(look.remote([mobula.put(torch.ones(1))]))
 
 
 def test_a_driver_may_keep_more_tensors_than_the_store_holds():

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from mobula import _task_error
 from mobula._values.kinds import deregister_serializer, is_plain_array, register_serializer
+from mobula._values.loaders import find_loader
 from mobula._values.packed import ERROR, ID_BYTES, MSGPACK, PICKLE5, Packed
 from mobula._values.pickling import dumps, try_dumps
 from mobula._values.read import unpack, unpack_all, unpack_args
@@ -38,6 +39,7 @@ __all__ = [
     "collect_ref",
     "deregister_serializer",
     "dumps",
+    "find_loader",
     "is_plain_array",
     "load_ref",
     "pack",

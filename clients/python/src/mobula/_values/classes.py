@@ -1,7 +1,6 @@
 """Pickles a class of the main program once, and loads it once, for as long as the class does not change.
 
-A value contains the pickle of such a class as a string of bytes. So the value stays complete, wherever it is stored or forwarded. Stored pickles
-contain the name of `load_class`, so that name must not change.
+A value contains the pickle of such a class as a string of bytes. So the value stays complete, wherever it is stored or forwarded.
 """
 
 from __future__ import annotations
@@ -13,6 +12,7 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from mobula._values.class_state import ClassState, SharedStateError
+from mobula._values.loaders import with_fallback
 
 _CLASSES_MAX = 256
 """The cache keeps its classes alive. It is cleared when it has this many."""
@@ -107,6 +107,9 @@ def load_class(data: bytes) -> type:
     finally:
         _loading.pop(load, None)
         _disturbed.discard(load)
+
+
+LOAD_CLASS = with_fallback(load_class, "lambda data: __import__('pickle').loads(data)[0]")
 
 
 def _loaded_entry(cls: type, data: bytes, names: list[str]) -> _Entry | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from typing import Any
 
@@ -32,11 +31,6 @@ arguments: list[type] = []
 
 serializers: dict[type, tuple[Callable[[Any], object], Callable[[Any], object]]] = {}
 """The serializer and the deserializer of the classes that have them."""
-
-
-def wants_plain_pickle() -> bool:
-    """Report whether the user has turned off shared tensors and the separate pickles of classes."""
-    return os.environ.get("MOBULA_PLAIN_PICKLE", "") not in ("", "0")
 
 
 def learn(t: type) -> int:

@@ -12,7 +12,7 @@ from types import CodeType, FunctionType
 from typing import Any, ClassVar, cast
 
 from mobula import _moved
-from mobula._values.kinds import ARRAY, KINDS, REF, is_plain_array, learn, serializers, wants_plain_pickle
+from mobula._values.kinds import ARRAY, KINDS, REF, is_plain_array, learn, serializers
 from mobula._values.msgpack import Buffer
 from mobula._values.msgpack.reader import make_array
 from mobula._values.msgpack.writer import plain_dtype
@@ -52,7 +52,6 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
     from mobula._values import classes
 
     by_value_modules: set[str] = cloudpickle._PICKLE_BY_VALUE_MODULES
-    plain = wants_plain_pickle()
 
     class Pickler(_cloudpickle.Pickler):  # type: ignore[misc]
         """cloudpickle's pickler with shortcuts for arrays and importable code, custom serializers, and a live registry."""
@@ -85,11 +84,11 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
         def reduce_code(self, obj: Any) -> Any:
             """Reduce a function or a class by reference if a worker can import it, and otherwise by value."""
             if self.class_pickles and id(obj) in self.class_pickles:
-                return classes.load_class, (self.class_pickles[id(obj)],)
-            separates = self.separates_classes and not plain
+                return classes.LOAD_CLASS, (self.class_pickles[id(obj)],)
+            separates = self.separates_classes
             if separates and (data := classes.cached_pickle(obj)) is not None:
                 self.has_separated = True
-                return classes.load_class, (data,)
+                return classes.LOAD_CLASS, (data,)
             reduced = super().reducer_override(obj)
             if reduced is NotImplemented and not _is_importable(getattr(obj, "__module__", None)):
                 reduced = super().reducer_override(obj)
@@ -108,7 +107,7 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
             """Reduce a class to a pickle of its own if that is safe. Otherwise return its ordinary reduction."""
             if isinstance(obj, type) and (data := classes.pickle_class(obj, _dump_class)) is not None:
                 self.has_separated = True
-                return classes.load_class, (data,)
+                return classes.LOAD_CLASS, (data,)
             if self.has_separated:
                 raise _MixedCodeError
             self.separates_classes = False
@@ -144,7 +143,7 @@ def _arrow_reducers() -> dict[type, Callable[[Any], Any]]:
 @cache
 def _torch_reducers() -> dict[type, Callable[[Any, Any], Any]]:
     """Return the reducers of torch's tensors. Call this only after the program has imported torch."""
-    if wants_plain_pickle() or not hasattr(getattr(sys.modules.get("torch"), "Tensor", None), "untyped_storage"):  # torch 1 lacks it
+    if not hasattr(getattr(sys.modules.get("torch"), "Tensor", None), "untyped_storage"):  # torch 1 lacks it
         return {}
     from mobula._values import tensors
 

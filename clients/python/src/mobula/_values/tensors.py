@@ -1,7 +1,7 @@
 """Pickles torch's CPU tensors with their bytes out of band. Import this module only after the program has imported torch.
 
 The result equals that of plain pickle. In particular, each tensor gets a storage of its own, even if it shared a storage in the sender. The bytes of
-a shared storage are sent only once. Stored pickles contain the names of the ``load_`` functions, so those names must not change.
+a shared storage are sent only once.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from typing import Any
 
 import torch
 
-from mobula._values.kinds import wants_plain_pickle
+from mobula._values import tensor_storage
+from mobula._values.loaders import with_fallback
 
 _OUT_OF_BAND_MIN = 8 << 10
 """A smaller storage is copied into the pickle."""
@@ -43,13 +44,13 @@ def _reduce_tensor(tensor: Any, contents: Contents) -> Any:
     content = _content(tensor.untyped_storage(), contents)
     if content is None:
         return NotImplemented
-    return load_tensor, (content, _name_of(tensor.dtype), tensor.storage_offset(), tuple(tensor.shape), tensor.stride(), tensor.requires_grad)
+    return _LOAD_TENSOR, (content, _name_of(tensor.dtype), tensor.storage_offset(), tuple(tensor.shape), tensor.stride(), tensor.requires_grad)
 
 
 def _reduce_storage(typed: Any, contents: Contents) -> Any:
     storage = typed._untyped_storage
     content = _content(storage, contents) if storage.device == _CPU else None
-    return NotImplemented if content is None else (load_storage, (content, _name_of(typed.dtype)))
+    return NotImplemented if content is None else (_LOAD_STORAGE, (content, _name_of(typed.dtype)))
 
 
 REDUCERS: dict[type, Callable[[Any, Contents], Any]] = {torch.Tensor: _reduce_tensor, torch.TypedStorage: _reduce_storage}
@@ -95,14 +96,22 @@ def load_storage(content: tuple[Any], dtype: str) -> object:
     return torch.TypedStorage(wrap_storage=_writable_storage(content[0]), dtype=getattr(torch, dtype), _internal=True)
 
 
+_TORCH = "t=__import__('torch')"
+_COPY = "(t.UntypedStorage.from_buffer(c[0],dtype=t.uint8) if len(c[0]) else t.UntypedStorage(0))"
+_LOAD_TENSOR = with_fallback(
+    load_tensor, f"lambda c,d,*a,{_TORCH}:t.empty(0,dtype=getattr(t,d),device='cpu').set_({_COPY},*a[:3]).requires_grad_(a[3])"
+)
+_LOAD_STORAGE = with_fallback(load_storage, f"lambda c,d,{_TORCH}:t.TypedStorage(wrap_storage={_COPY},dtype=getattr(t,d),_internal=True)")
+
+
 def _writable_storage(data: Any) -> Any:
     """Returns a storage with these bytes. A write to it changes nothing else."""
     view = memoryview(data)
     size = view.nbytes
-    if size >= _MAPPED_MIN and not wants_plain_pickle():
+    if size >= _MAPPED_MIN and tensor_storage.is_supported():
         map_private = getattr(view.obj, "map_private", None)  # the client of the object store sets it
         if map_private is not None and (mapped := map_private(view)) is not None:
-            return torch.frombuffer(mapped, dtype=torch.uint8).untyped_storage()
+            return tensor_storage.over(mapped)
     storage = torch.UntypedStorage(size, device=_CPU)
     if size:
         memoryview(_array_type(size.bit_length()).from_address(storage.data_ptr())).cast("B")[:size] = view
