@@ -82,7 +82,7 @@ func TestAFailedImportIsLoggedOnceAndLeftOut(t *testing.T) {
 		}
 	}
 	text, err := os.ReadFile(log.Name())
-	for _, want := range []string{"open files: /dev/zero", "package=dies", "it is not installed"} {
+	for _, want := range []string{"open files: /dev/zero", "package=dies", "no installed package has that import name"} {
 		if err != nil || strings.Count(string(text), want) != 1 {
 			t.Errorf("want %q once in the log (%v):\n%s", want, err, text)
 		}

@@ -57,7 +57,7 @@ print(*(name for name in {list(PACKAGES)} if name in sys.modules))
     done = run(script, site, ",".join([*PACKAGES, "missing"]))
     assert done.stdout == "good good_as_well\n", done.stderr
     for name in PACKAGES:
-        assert (f"workers import {name} themselves" in done.stderr) == (not name.startswith("good")), done.stderr
+        assert (f"{name} was not preloaded" in done.stderr) == (not name.startswith("good")), done.stderr
 
 
 @pytest.mark.parametrize(("churn", "wanted"), [("", ["SCHED_IDLE"]), ("1", [])])

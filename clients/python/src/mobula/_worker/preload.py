@@ -40,6 +40,7 @@ _TICK = 0.1
 _QUIET = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
 """What keeps packages from starting threads when they are loaded, beside OMP_NUM_THREADS, which the node sets: PyArrow's, which pandas loads."""
 _INSTALLED = ("site-packages", "dist-packages")
+_NOT_INSTALLED = "no installed package has that import name"
 
 
 def used() -> str:
@@ -105,7 +106,7 @@ def load_now(name: str) -> str | None:
 
     spec = importlib.util.find_spec(name.partition(".")[0])
     if spec is None:
-        return "it is not installed"
+        return _NOT_INSTALLED
     place = spec.origin or next(iter(spec.submodule_search_locations or ()), "")
     if not any(part in _INSTALLED for part in place.split(os.sep)):
         return f"{place} is not in a directory of installed packages"
@@ -142,7 +143,7 @@ def _import(name: str, names: list[str]) -> None:
     if reason := reasons[0] or before.harm():
         _restart_without(name, names, reason)
     if name not in sys.modules:
-        _report(name, "it is not installed")
+        _report(name, _NOT_INSTALLED)
 
 
 def idly(run: Callable[[], None]) -> bool:
@@ -185,7 +186,7 @@ def _sleeps(thread: int | None) -> bool:
 
 
 def _report(name: str, reason: str) -> None:
-    print(f"mobula: workers import {name} themselves: {reason}", file=sys.stderr, flush=True)
+    print(f"mobula: {name} was not preloaded, so workers import it themselves: {reason}", file=sys.stderr, flush=True)
 
 
 def _restart_without(name: str, names: list[str], reason: str) -> NoReturn:
