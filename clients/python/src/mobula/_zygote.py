@@ -257,7 +257,9 @@ def prepare() -> None:
     import mobula._session.session
     import mobula._values.errors
     import mobula._worker_process  # noqa: F401
+    from mobula._session.polling import cpu_quota
 
+    cpu_quota()
     if os.environ.get("MOBULA_RAY"):
         __import__("mobula.ray._hook")
     os.environ.pop("MOBULA_CHURN", None)  # mobula._worker.preload tells of both variables

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import os
 import sys
+from functools import cache
 
 from mobula._machine import Machine
 
-_QUOTA = Machine().cpu_quota()
-"""It is read during the import, so that a zygote reads it once for all of its workers."""
+
+@cache
+def cpu_quota() -> float:
+    """Returns the quota of this process in CPUs. A zygote reads it once for all of its workers."""
+    return Machine().cpu_quota()
 
 
 def is_allowed(setting: str, cores: int, quota: float) -> bool:
@@ -23,4 +27,4 @@ def is_allowed(setting: str, cores: int, quota: float) -> bool:
 
 def may_poll() -> bool:
     """Reports whether this process may poll. The rules depend on Linux's scheduler."""
-    return sys.platform == "linux" and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), len(os.sched_getaffinity(0)), _QUOTA)
+    return sys.platform == "linux" and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), len(os.sched_getaffinity(0)), cpu_quota())
