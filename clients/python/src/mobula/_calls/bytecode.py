@@ -80,9 +80,14 @@ def changes_settings(code: CodeType) -> bool:
             for at, instruction in enumerate(instructions):
                 if instruction.opcode not in dis.hasname or instruction.argval not in _TABLES:
                     continue
-                if (instruction.argval == "environ" or instructions[at - 1].argval == "sys") and not _is_harmless(instructions[at + 1 : at + 3]):
+                if (instruction.argval == "environ" or _last_name(instructions[at - 1]) == "sys") and not _is_harmless(instructions[at + 1 : at + 3]):
                     return True
     return False
+
+
+def _last_name(instruction: dis.Instruction) -> object:
+    """Returns the last name that an instruction loads. From Python 3.13 on, one instruction may have two local variables."""
+    return instruction.argval[-1] if instruction.opname.count("FAST") == 2 else instruction.argval
 
 
 def _is_harmless(following: Sequence[dis.Instruction]) -> bool:

@@ -68,6 +68,7 @@ class RemoteFunction(Generic[P, R_co]):
         """
         call = self._call
         if call is None or call.session is not process.session:
+            session()  # raises the right error if the interpreter can import nothing any more
             self._code.find_imports(self._function, args, kwargs)
             call = self._connect()
         if process.capture is not None:

@@ -99,6 +99,10 @@ class ClassState:
                 self._modules = len(sys.modules)
         elif kind is types.MappingProxyType:
             self._visit(gc.get_referents(part)[0], internal=True)
+        elif internal and kind is types.CellType:  # from Python 3.14 on, a named tuple keeps the namespace of its definition
+            self._watch(part)
+            for content in gc.get_referents(part):
+                self._visit(content, internal=True)
         elif (internal and kind in (dict, list, set)) or kind is dataclasses.Field or kind.__name__ == "_DataclassParams":
             self._watch(part)
             self._visit(tuple(gc.get_referents(part)))
