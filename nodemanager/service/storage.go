@@ -323,7 +323,10 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 	s := sd.loop.session(ownership.Session(e.Session))
 	switch e.Kind {
 	case objectstore.Granted:
-		if s != nil && s.job != nil {
+		if s == nil { // The session has ended, and the store has not been told yet.
+			return
+		}
+		if s.job != nil {
 			s.job.budget.progress.grants++
 		}
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, sd.grant(s, e))
