@@ -132,7 +132,7 @@ class Connection(Objects):
                 self._arm()
         except Broken as e:
             self._shut(socket.SHUT_WR)  # frames that the node sent earlier can still be read, and the reader then sees the end
-            if self._leader is None and not self._reader.started:
+            if self._leader is None and not self._reader.eager:
                 if self.role == session_pb2.ROLE_DRIVER:
                     self.read_ready()  # the node may have said why it closed the session
                 self._fail(str(e))
@@ -295,11 +295,17 @@ class Connection(Objects):
 
     def watch(self) -> None:
         """Starts or wakes the reader thread, which reads while callbacks or notices are expected and there is no leader."""
+        was_eager, self._reader.eager = self._reader.eager, True
         if not self._reader.started:
             self._reader.start()
-        elif self._leader is None:
+        elif self._leader is None or not was_eager:
             self._reader.ring()
         self._batching.interrupt()
+
+    def watch_lazily(self) -> None:
+        """Makes the session read the node's requests for memory within a second, even while user code runs for long."""
+        if not self._reader.started and not sys.is_finalizing():
+            self._reader.start()
 
     def nothing_came(self) -> None:
         """Is called by the reader thread when the node has sent nothing for watchdog.SECONDS."""
@@ -444,6 +450,7 @@ class Connection(Objects):
             for follower in self._followers:
                 follower.wake()
         self._flusher.ring()
+        self._reader.ring()
         self._after_dispatch()
 
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from mobula._session.connection import Connection
 
 _READ_AGAIN_SECONDS = 0.02
+_LAZY_SECONDS = 0.5
 
 
 class _Thread:
@@ -85,10 +86,15 @@ class Flusher(_Thread):
 
 
 class Reader(_Thread):
-    """Reads while callbacks or notices are expected and there is no leader."""
+    """Reads while there is no leader.
+
+    Attributes:
+        eager: callbacks or notices are expected, so the thread reads at once. Otherwise it reads only what other threads leave unread for a while.
+    """
 
     def __init__(self, connection: Connection) -> None:
         super().__init__("mobula-reader", self._serve)
+        self.eager = False
         self._connection = connection
 
     def _serve(self) -> None:
@@ -97,6 +103,12 @@ class Reader(_Thread):
         while not self._connection.closed:
             if not poll.poll(watchdog.SECONDS * 1000):
                 self._connection.nothing_came()
-            elif not self._connection.read_ready():
-                with contextlib.suppress(Empty):
-                    self.bell.get(timeout=_READ_AGAIN_SECONDS)  # another thread is reading, so do not wake for each of its frames
+                continue
+            if not self.eager:
+                self._sleep(_LAZY_SECONDS)
+            if not self._connection.read_ready() and not self._connection.closed:
+                self._sleep(_READ_AGAIN_SECONDS)  # another thread is reading, so do not wake for each of its frames
+
+    def _sleep(self, seconds: float) -> None:
+        with contextlib.suppress(Empty):
+            self.bell.get(timeout=seconds)

@@ -66,6 +66,7 @@ class Store:
             ProtocolError: the node has not announced the value's segment.
         """
         session, block, opening = self._session, value.block, _Opening()
+        session.watch_lazily()
         with session.lock:
             held = handle is None and session.holds(oid)
             if held:
@@ -145,6 +146,7 @@ class Store:
         """
         check_refs(packed)
         size = stored_size(packed)
+        self._session.watch_lazily()
         self._session.flush()  # sends pending releases
         self._session.read_ready()  # learns which blocks were freed, because reused memory is faster than new memory
         claim = _Claim(size)
