@@ -190,6 +190,42 @@ def test_actors_together_share_half_of_the_store_and_make_room():
     assert mobula.get([k.extremes.remote() for k in keepers]) == [(0, 0, 100), (1, 1, 100)]
 
 
+@pytest.mark.parametrize("role", ["reader", "writer"])
+def test_a_busy_actor_gives_memory_back(role, tmp_path):
+    @mobula.remote
+    class Trainer:
+        def make(self):
+            return filled(1, 20 * MIB)
+
+        def keep(self, tensor):
+            self.tensor = tensor
+
+        def train(self):
+            (tmp_path / "started").touch()
+            eventually((tmp_path / "stored").exists)
+            return self.tensor.max().item()
+
+    trainer = Trainer.remote()
+    mobula.get(trainer.keep.remote(trainer.make.remote() if role == "writer" else filled(1, 20 * MIB)))
+    training = trainer.train.remote()
+    eventually((tmp_path / "started").exists)
+    mobula.put(filled(9, 60 * MIB))
+    (tmp_path / "stored").touch()
+    assert mobula.get(training) == 1
+
+
+def test_a_generator_may_change_the_results_that_it_has_yielded():
+    @mobula.remote(num_returns=3)
+    def count():
+        tensor, array = filled(0, MIB), filled(0, MIB).numpy()
+        for _ in range(3):
+            yield tensor, array
+            tensor.resize_(2 * len(tensor)).fill_(int(array[0]) + 1)
+            array += 1
+
+    assert [(tensor.unique().item(), array.max()) for tensor, array in mobula.get(count.remote())] == [(0, 0), (1, 1), (2, 2)]
+
+
 def test_a_value_with_refs_is_copied():
     assert not is_shared(through_store((filled(1, MIB), mobula.put(1)))[0])
 

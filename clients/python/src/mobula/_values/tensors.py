@@ -1,7 +1,7 @@
 """Pickles torch's CPU tensors with their bytes out of band. Import this module only after the program has imported torch.
 
 The result equals that of plain pickle. In particular, each tensor gets a storage of its own, even if it shared a storage in the sender. The bytes of
-a shared storage are sent only once.
+a large storage are sent only once.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _MAPPED_MIN = 256 << 10
 """A smaller storage is copied by its reader, which is faster than a mapping."""
 _CPU = torch.device("cpu")
 
-Contents = dict[tuple[int, int], tuple[object, tuple[object]]]
-"""The storages in one pickle, by address and length. An entry keeps its storage alive, so that no other storage gets the address."""
+Contents = dict[tuple[int, int], tuple[object]]
+"""The large storages in one pickle, by address and length. An entry keeps its storage alive, so that no other storage gets the address."""
 
 
 def _reduce_tensor(tensor: Any, contents: Contents) -> Any:
@@ -71,16 +71,13 @@ def _content(storage: Any, contents: Contents) -> tuple[object] | None:
     address, size = key = storage.data_ptr(), storage.nbytes()
     if size and not address:
         return None
-    if key not in contents:
-        data: object
-        if size < _OUT_OF_BAND_MIN:
-            data = ctypes.string_at(address, size)
-        else:  # Tensor.numpy would be simpler, but it forbids the sender to resize the tensor afterwards
-            array = _array_type(size.bit_length()).from_address(address)
-            array.storage = storage
-            data = pickle.PickleBuffer(memoryview(array).cast("B")[:size].toreadonly())
-        contents[key] = storage, (data,)
-    return contents[key][1]
+    if size < _OUT_OF_BAND_MIN:
+        return (ctypes.string_at(address, size),)
+    if key not in contents:  # Tensor.numpy would be simpler, but it forbids the sender to resize the tensor afterwards
+        array = _array_type(size.bit_length()).from_address(address)
+        array.storage = storage
+        contents[key] = (pickle.PickleBuffer(memoryview(array).cast("B")[:size].toreadonly()),)
+    return contents[key]
 
 
 def load_tensor(content: tuple[Any], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> object:

@@ -209,7 +209,8 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
     items: list[Packed] = []
     try:
         for item in islice(value, entry.returns):
-            items.append(_pack(item, entry, f"result {len(items)}"))
+            packed = _pack(item, entry, f"result {len(items)}")
+            items.append(packed._replace(buffers=[bytes(b) for b in packed.buffers]))  # the generator may change the item before it is sent
         _check_count(entry, len(items))
     except Exception as e:  # from user code, or because there are too few items
         if not items or entry.retries:
