@@ -131,6 +131,20 @@ def test_an_instance_still_shares_objects_with_its_class(receiver, shared, test)
     assert mobula.get([receiver.evaluate.remote("value.shares()", s["c"]) for _ in range(2)]) == [True, True]
 
 
+@pytest.mark.parametrize(
+    ("source", "test"),
+    [
+        ("def f(): pass\nclass A:\n def g(self): return f\nclass B:\n def g(self): return f\nv = A(), B()", "value[0].g() is value[1].g()"),
+        ("class A:\n def g(self): pass\nclass B(A):\n h = A.g\nv = B()", "value.g == value.h"),
+        ("class A:\n __known__ = {}\nv = A(), A.__known__", "value[0].__known__ is value[1]"),
+        ("class A:\n def __getstate__(self): return {'n': next(self.n)}\nv = A(), lambda: 0\nv[0].n = iter([1, 2])", "value[0].n == 1"),
+    ],
+    ids=["helper", "method", "attribute", "hook"],
+)
+def test_a_value_with_several_parts_arrives_as_from_one_pickle(receiver, source, test):
+    assert mobula.get(receiver.evaluate.remote(test, script(source)["v"]))
+
+
 def test_classes_may_refer_to_each_other(receiver):
     s = script("class A:\n def other(self): return B()\nclass B:\n def other(self): return A()")
     assert type(mobula.get(receiver.evaluate.remote("value.other().other()", s["A"]()))) is s["A"]

@@ -12,6 +12,7 @@ import typing
 from itertools import chain, repeat
 from operator import is_
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from cloudpickle import cloudpickle
 
@@ -23,6 +24,15 @@ _DESCRIPTORS = {types.GetSetDescriptorType, types.MemberDescriptorType, types.Wr
 _WRAPPERS = {property: ("fget", "fset", "fdel"), classmethod: ("__func__",), staticmethod: ("__func__",)}
 _LAZY_ANNOTATIONS = ("__annotate_func__", "__annotations_cache__")
 _UNSAFE_OPERATIONS = {opcode.opmap[name] for name in ("IS_OP", "STORE_GLOBAL", "DELETE_GLOBAL")}
+_INTERNAL = {
+    "__annotations__", "__classdictcell__", "__dataclass_fields__", "__slotnames__", "__slots__", "_field_defaults", "_hashable_values_",
+    "_member_map_", "_member_names_", "_unhashable_values_", "_unhashable_values_map_", "_value2member_map_",
+}  # fmt: skip
+"""The mutable attributes that belong to Python."""
+_HOOKS = ("__getstate__", "__reduce__", "__reduce_ex__")
+
+_owners: WeakKeyDictionary[types.FunctionType, int] = WeakKeyDictionary()
+"""The id of the first class that has used each function. A separate pickle of a second class would duplicate the function."""
 
 
 class SharedStateError(Exception):
@@ -77,8 +87,10 @@ class ClassState:
         self._visit((type(cls), *cls.__bases__))
         members = set(cls.__members__ if isinstance(cls, enum.EnumType) else ())
         for name, value in list(attributes.items()):
+            if name in _HOOKS and type(value) is types.FunctionType and not cloudpickle._should_pickle_by_reference(value):
+                raise SharedStateError  # a value with a separate class may be pickled twice, and the hook may have effects
             if name not in members and name not in _LAZY_ANNOTATIONS:
-                self._visit(value, internal=name[:1] == name[-1:] == "_" or name == "_field_defaults")
+                self._visit(value, internal=name in _INTERNAL)
 
     def _visit(self, part: Any, internal: bool = False) -> None:
         """Records a part and its own parts. An internal part belongs to Python, like ``__annotations__``, and may be a mutable container."""
@@ -114,6 +126,8 @@ class ClassState:
         code = function.__code__
         generated = code.co_qualname.startswith(("__create_fn__.", "_recursive_repr.", "recursive_repr."))  # by dataclasses
         if not generated and _depends_on_identity(code):
+            raise SharedStateError
+        if _owners.setdefault(function, id(self._class)) != id(self._class):
             raise SharedStateError
         self._watch(function)
         for attribute in (_annotations(function), function.__dict__, function.__kwdefaults__, function.__defaults__):
