@@ -221,15 +221,16 @@ func TestRoomForTheNodesOwnerAfterItsEndIsNotSent(t *testing.T) {
 	w := open(t, withLimits(func(l *limits) { l.collect, l.stuck = time.Hour, time.Hour }))
 	w.locked(func(n *Node) { n.cfg.OwnerGone = func() {} })
 	other, owner := w.driver(), w.connect(w.n.ServeOwner)
-	owner.send(hello())
+	h := hello()
+	h.OwnsNode = true
+	owner.send(h)
 	expect[*mobulav1.Welcome](owner)
 	g := other.room(40 << 20)
 	other.silence()
 	owner.send(&mobulav1.GrantRequest{Id: 1, Bytes: 40 << 20})
 	expect[*mobulav1.Collect](other)
 	expect[*mobulav1.Freed](other)
-	owner.hangUp()
-	<-owner.served
+	owner.hungUp()
 	other.send(&mobulav1.SegmentGone{Segment: g.GetSegment()})
 	other.silence()
 }
