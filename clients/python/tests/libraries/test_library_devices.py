@@ -1,11 +1,11 @@
-"""The processes of Data, Tune and Serve start with their GPUs. Train has a test of its own, and RL gets GPUs as a trial of Tune."""
+"""The processes of Data, Tune, Serve and RL start with their GPUs. Train has a test of its own."""
 
 from pathlib import Path
 
 import pytest
 
 import mobula
-from mobula import data, serve, tune
+from mobula import data, rl, serve, tune
 
 
 @pytest.fixture
@@ -44,3 +44,11 @@ def test_serve(first_devices):
         assert {handle.remote().result() for handle in handles} == {"5", "7"}
     finally:
         serve.shutdown()
+
+
+def test_rl(first_devices):
+    algorithm = rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=2, num_gpus_per_env_runner=1).build()
+    try:
+        assert set(algorithm.env_runner_group.foreach_env_runner(lambda _: first_devices(), local_env_runner=False)) == {"5", "7"}
+    finally:
+        algorithm.stop()
