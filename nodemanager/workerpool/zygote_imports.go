@@ -2,6 +2,7 @@ package workerpool
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/takeover"
@@ -14,9 +15,8 @@ func (p *Pool) awaitImports(ctx context.Context, z *zygote, spec Spec) (*zygote,
 		return z, nil
 	}
 	first := zygoteKey(spec)
-	key := first
-	for _, name := range spec.Imports {
-		key += "\x00\x00" + name
+	for i, name := range spec.Imports {
+		key := first + "\x00\x00" + strings.Join(spec.Imports[:i+1], ",")
 		next := p.claimImport(z, spec, first, key, name)
 		if next == nil {
 			continue
