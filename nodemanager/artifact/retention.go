@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/descriptor"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 const (
@@ -103,7 +104,7 @@ func (c *Cache) unused() []string {
 		}
 	}
 	r.released = released
-	slices.SortFunc(names, func(a, b string) int { return released[b].Compare(released[a]) })
+	smallsort.Func(names, func(a, b string) int { return released[b].Compare(released[a]) })
 	return names
 }
 
