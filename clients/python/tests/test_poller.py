@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from functools import partial
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula._session import polling, process
@@ -178,13 +179,29 @@ def test_polling_needs_a_second_core_and_a_quota_for_every_core(setting: str, co
 
 
 @pytest.mark.parametrize("setting", ["0", "1"])
-def test_the_setting_applies_to_the_driver_and_its_workers(binary: str, monkeypatch: pytest.MonkeyPatch, setting: str) -> None:
+def test_the_setting_applies_to_the_driver_and_its_actors(binary: str, monkeypatch: pytest.MonkeyPatch, setting: str) -> None:
     def polls() -> bool:
         return process.session().conn.poller is not None
 
     monkeypatch.setenv("MOBULA_BUSY_POLL", setting)
     mobula.init(num_cpus=1)
     try:
-        assert polls() == mobula.get(mobula.remote(polls).remote()) == (setting == "1")
+        actor = mobula.remote(type("Actor", (), {"polls": lambda _: polls()})).remote()
+        assert polls() == mobula.get(actor.polls.remote()) == (setting == "1")
+        assert not mobula.get(mobula.remote(polls).remote())
     finally:
         mobula.shutdown()
+
+
+def test_a_driver_does_not_poll_while_it_waits_for_several_calls(binary: str, monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:
+    def release() -> None:
+        eventually(lambda: conn.poller is None)
+        (tmp_path / "seen").touch()
+
+    monkeypatch.setenv("MOBULA_BUSY_POLL", "1")
+    with mobula.init(num_cpus=2):
+        conn, wait = process.session().conn, mobula.remote(lambda: eventually((tmp_path / "seen").exists))
+        refs = [wait.remote(), wait.remote()]
+        threading.Thread(target=release).start()
+        mobula.get(refs)
+        assert conn.poller is not None

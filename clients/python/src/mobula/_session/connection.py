@@ -246,8 +246,20 @@ class Connection(Objects):
                 if timeout <= 0:
                     return False
                 timeout = min(timeout, watchdog.SECONDS)
-            self._read(timeout)
+            if waiter.pause is None:
+                self._read(timeout)
+            else:
+                self._read_without_polling(timeout)
         return True
+
+    def _read_without_polling(self, timeout: float | None) -> None:
+        """Reads for a driver that has several unfinished calls. Their workers may need every core."""
+        poller = self._conn.poller
+        try:
+            self._conn.poller = None
+            self._read(timeout)
+        finally:
+            self._conn.poller = poller
 
     def _pass_on(self) -> None:
         """Wakes a follower to become the leader, unless there is a leader already."""

@@ -7,6 +7,7 @@ import sys
 from functools import cache
 
 from mobula._machine import Machine
+from mobula._wire.hot import Poller
 
 
 @cache
@@ -25,6 +26,7 @@ def is_allowed(setting: str, cores: int, quota: float) -> bool:
     return 1 < cores <= quota
 
 
-def may_poll() -> bool:
-    """Reports whether this process may poll. The rules depend on Linux's scheduler."""
-    return sys.platform == "linux" and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), len(os.sched_getaffinity(0)), cpu_quota())
+def new_poller() -> Poller | None:
+    """Returns a poller, or None if this process may not poll. The rules depend on Linux's scheduler."""
+    allowed = sys.platform == "linux" and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), len(os.sched_getaffinity(0)), cpu_quota())
+    return Poller() if allowed else None

@@ -15,7 +15,7 @@ from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
 from mobula._session.connection import Connection
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
-from mobula._session.polling import may_poll
+from mobula._session.polling import new_poller
 from mobula._session.shared_types import (
     CACHED_MAX,
     FORMAT_ERROR,
@@ -39,7 +39,6 @@ from mobula._session.waits import Waits
 from mobula._wire import frames, tags
 from mobula._wire.conn import Conn
 from mobula._wire.frames import frame, varint
-from mobula._wire.hot import Poller
 from mobula._wire.locks import Lock
 
 _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
@@ -102,7 +101,7 @@ class Session(Connection):
         except BaseException:
             conn.close()
             raise
-        conn.poller = Poller() if not self.gateway and may_poll() else None
+        conn.poller = new_poller() if hello.role == session_pb2.ROLE_DRIVER and not self.gateway else None
         super().__init__(conn, lock, hello.role, welcome, notice, unhandled)
         self.job_id, self.node_id = welcome.job_id, welcome.node_id
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from mobula import _values
 from mobula._calls.call import ACTOR, FUNCTION, METHOD, is_coroutine
 from mobula._gen import session_pb2, task_pb2
+from mobula._session.polling import new_poller
 from mobula._session.process import Task, current, process, short_name
 from mobula._worker import assigned, checkpoint, run, stdio, threads
 from mobula._worker.definitions import LoadedDefinitions
@@ -268,6 +269,7 @@ class Worker:
         """Returns the function that constructs the actor of this process."""
         self.actor_id, self.actor_template, self.incarnation = execute.actor_id, task.template, execute.incarnation
         self.actor_name, self.actor_task = task.template.options.name, task
+        self.session.conn.poller = new_poller()  # the workers of tasks do not poll, because they usually fill all cores
         cls: Any = entry.function
 
         def construct(*args: Any, **kwargs: Any) -> None:
