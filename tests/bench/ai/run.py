@@ -156,7 +156,7 @@ def main() -> None:
     if not any(workload in SYSTEMS[system].workloads for system in options.on for workload in options.only):
         parser.error("none of these workloads runs on these systems")
     results = measure_all(options)
-    cpu_rows = [Row(workload, {}, "cpu") for workload in WORKLOADS]
+    cpu_rows = [Row(workload, {}, "cpu") for workload in WORKLOADS if workload != "max-calls"]  # its workers exit, so their time is unknown
     print(medians(results, "Workload", options.on, ROWS), goals(results), medians(results, "CPU time", options.on, cpu_rows), sep="\n")
     if options.json:
         records = [{"system": system, "workload": workload, "rounds": rounds} for (system, workload), rounds in results.items()]
