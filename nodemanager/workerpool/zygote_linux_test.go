@@ -104,6 +104,7 @@ func pythonHome(t *testing.T) (python, home string) {
 		write(filepath.Join("mobula", name), string(content))
 	}
 	write("mobula/_worker_process.py", fakeWorker)
+	write("mobula/_session/polling.py", "def cpu_quota(): pass\n")
 	write("mobula/__init__.py", "import os, threading, time\nif 'TEST_THREAD' in os.environ:\n    threading.Thread(target=time.sleep, args=(600,), daemon=True).start()\n")
 	for _, name := range []string{"mobula/_values/errors.py", "mobula/_session/__init__.py", "mobula/_session/session.py", "mobula/_gen/__init__.py", "mobula/_gen/session_pb2.py", "mobula/_cloudpickle.py"} {
 		write(name, "")
