@@ -1,5 +1,6 @@
 """Tensors that are read from the store without a copy. Plain pickle is the oracle."""
 
+import base64
 import gc
 import multiprocessing
 import pickle
@@ -257,3 +258,9 @@ def test_a_tensor_is_independent_of_the_store_after_shutdown():
     segment.memory[:MIB] = bytes(MIB)  # as a writer does that outlives the reader's session
     assert is_shared(tensor)
     assert tensor.min() == 7
+
+
+def test_a_stored_pickle_with_every_loader_opens():
+    """Serve stores such pickles. Never write this sample again."""
+    settings, plain, labelled = pickle.loads(base64.decodebytes(Path(__file__).with_name("stored_pickle.txt").read_bytes()))
+    assert (settings.rate, plain.tolist(), labelled.tolist(), labelled.label) == (0.5, [1.5, 2.5], [3, 4], "a")
