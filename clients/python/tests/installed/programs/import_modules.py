@@ -9,7 +9,8 @@ import mobula
 OWNERS = {"data": "data", "rl": "rl", "serve": "serve", "train": "train", "tune": "tune", "util.joblib": "joblib", "_calls.otlp_http": "otel"}
 # These modules adapt a package that the program itself uses, so no extra has that package.
 ADAPTERS = (
-    "_values.arrow", "ray._bridge", "ray._path", "ray.util.dask", "rl._models.torch_", "rl.torch", "util.dask",
+    "_values.arrow", "_values.tensor_storage", "_values.tensors",
+    "ray._bridge", "ray._path", "ray.util.dask", "rl._models.torch_", "rl.torch", "util.dask",
     "train.lightgbm", "train.lightning", "train.sgd.samples", "train.transformers", "train.xgboost",
     "tune.integration.lightgbm", "tune.integration.pytorch_lightning", "tune.integration.xgboost",
 )  # fmt: skip
