@@ -59,11 +59,11 @@ class Matches:
         return columns.with_nulls(own, own < self._left_rows), columns.with_nulls(other, other >= 0)
 
 
-def candidates(block: Block, order: Order, other_keys: Block) -> Block:
+def candidates(block: Block, order: Order, other: Block, other_order: Order) -> Block:
     """Returns a block without rows that cannot match a much smaller side, so that they are not sorted. Other rows without a match may remain."""
-    if len(block) <= _LARGER_MIN * len(other_keys):
+    if len(block) <= _LARGER_MIN * len(other):
         return block
-    first = normalized(tables.concat([order.keys(block), other_keys]).column(0))
+    first = normalized(tables.concat([order.keys(block), other_order.keys(other)]).column(0))
     if pa.types.is_null(first.type):
         return block
     found = columns.to_mask(pc.is_in(first[: len(block)], columns.whole(first[len(block) :])))

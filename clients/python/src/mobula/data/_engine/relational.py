@@ -84,9 +84,9 @@ class Join:
     def __call__(self, left: Block, right: Block) -> Block:
         left, right = _with_keys(left, self.left), _with_keys(right, self.right)
         if self.how not in ("left_outer", "left_anti", "full_outer"):
-            left = candidates(left, self.left, self.right.keys(right))
+            left = candidates(left, self.left, right, self.right)
         if self.how not in ("right_outer", "right_anti", "full_outer"):
-            right = candidates(right, self.right, self.left.keys(left))
+            right = candidates(right, self.right, left, self.left)
         matches = Matches(self.left.keys(left), self.right.keys(right))
         if self.how.endswith(("semi", "anti")):
             is_left = self.how.startswith("left")
