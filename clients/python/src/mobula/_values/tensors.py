@@ -93,6 +93,7 @@ def load_storage(content: tuple[Any], dtype: str) -> object:
     return torch.TypedStorage(wrap_storage=_writable_storage(content[0]), dtype=getattr(torch, dtype), _internal=True)
 
 
+# Every pickle contains these expressions, so their names are short: c is the content, d is the dtype, and a has the other arguments.
 _TORCH = "t=__import__('torch')"
 _COPY = "(t.UntypedStorage.from_buffer(c[0],dtype=t.uint8) if len(c[0]) else t.UntypedStorage(0))"
 _LOAD_TENSOR = with_fallback(
