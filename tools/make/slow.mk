@@ -45,6 +45,10 @@ scenarios: python typescript ## Run the failure scenarios, and write docs/scenar
 random-programs: python ## Run PROGRAM_SEEDS random programs from PROGRAM_SEED on, while nodes are killed, paused, drained and partitioned.
 	@cd clients/python && $(ALONE) $(WITH_BINARY) ../../.venv/bin/python -m tests.random_programs $(PROGRAM_SEED) $(PROGRAM_SEEDS) $(PROGRAM_FLAGS)
 
+.PHONY: hosts-test
+hosts-test: python typescript .venv-libraries/built ## Run the tests on separate hosts, with their own disks, names and networks. It needs root.
+	@$(call pytest-in,.venv-libraries) -n $(TEST_JOBS) -m slow tests/hosts
+
 .PHONY: upgrade-test
 upgrade-test: python ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.
 	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/test_random_programs.py); done
@@ -116,7 +120,7 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,llm_frameworks ray_clients test_gvisor.py test_node_limits.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients test_gvisor.py test_node_limits.py test_random_programs.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
