@@ -55,7 +55,7 @@ var declared = map[string]map[string]Role{
 		"ReportAutoscaler": User | SecretHolder, "GetResourceRequest": User | SecretHolder, "SetResourceRequest": User,
 	},
 	"/mobula.cluster.v1.AccessService/": {
-		"Probe": Node, "Enlist": Node, "CreateToken": User, "ListTokens": User, "RevokeToken": User,
+		"Probe": Node, "DialBack": Node, "Enlist": Node, "CreateToken": User, "ListTokens": User, "RevokeToken": User,
 	},
 }
 

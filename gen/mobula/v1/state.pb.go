@@ -531,6 +531,12 @@ const (
 	EventKind_EVENT_KIND_DRIVER_WARNING EventKind = 4
 	// A node has started again after it was killed, crashed or was declared dead.
 	EventKind_EVENT_KIND_NODE_RESTARTED EventKind = 5
+	// A node cannot connect to another node that is alive.
+	EventKind_EVENT_KIND_PEER_UNREACHABLE EventKind = 6
+	// A disk that a node writes to is full.
+	EventKind_EVENT_KIND_DISK_FULL EventKind = 7
+	// A node is at or near its limit on open files.
+	EventKind_EVENT_KIND_OPEN_FILES EventKind = 8
 )
 
 // Enum value maps for EventKind.
@@ -542,14 +548,20 @@ var (
 		3: "EVENT_KIND_DRAINING",
 		4: "EVENT_KIND_DRIVER_WARNING",
 		5: "EVENT_KIND_NODE_RESTARTED",
+		6: "EVENT_KIND_PEER_UNREACHABLE",
+		7: "EVENT_KIND_DISK_FULL",
+		8: "EVENT_KIND_OPEN_FILES",
 	}
 	EventKind_value = map[string]int32{
-		"EVENT_KIND_UNSPECIFIED":    0,
-		"EVENT_KIND_OUT_OF_MEMORY":  1,
-		"EVENT_KIND_SPILLING":       2,
-		"EVENT_KIND_DRAINING":       3,
-		"EVENT_KIND_DRIVER_WARNING": 4,
-		"EVENT_KIND_NODE_RESTARTED": 5,
+		"EVENT_KIND_UNSPECIFIED":      0,
+		"EVENT_KIND_OUT_OF_MEMORY":    1,
+		"EVENT_KIND_SPILLING":         2,
+		"EVENT_KIND_DRAINING":         3,
+		"EVENT_KIND_DRIVER_WARNING":   4,
+		"EVENT_KIND_NODE_RESTARTED":   5,
+		"EVENT_KIND_PEER_UNREACHABLE": 6,
+		"EVENT_KIND_DISK_FULL":        7,
+		"EVENT_KIND_OPEN_FILES":       8,
 	}
 )
 
@@ -657,21 +669,24 @@ const (
 	WaitReason_WAIT_REASON_ACTOR_BUSY WaitReason = 8
 	// It runs, and waits in a get.
 	WaitReason_WAIT_REASON_GET WaitReason = 9
+	// Its node cannot connect to the nodes that could run it.
+	WaitReason_WAIT_REASON_UNREACHABLE WaitReason = 10
 )
 
 // Enum value maps for WaitReason.
 var (
 	WaitReason_name = map[int32]string{
-		0: "WAIT_REASON_UNSPECIFIED",
-		1: "WAIT_REASON_ARGUMENTS",
-		2: "WAIT_REASON_RUNTIME_ENV",
-		3: "WAIT_REASON_RESOURCES",
-		4: "WAIT_REASON_INFEASIBLE",
-		5: "WAIT_REASON_PLACEMENT_GROUP",
-		6: "WAIT_REASON_WORKER",
-		7: "WAIT_REASON_ACTOR_STARTING",
-		8: "WAIT_REASON_ACTOR_BUSY",
-		9: "WAIT_REASON_GET",
+		0:  "WAIT_REASON_UNSPECIFIED",
+		1:  "WAIT_REASON_ARGUMENTS",
+		2:  "WAIT_REASON_RUNTIME_ENV",
+		3:  "WAIT_REASON_RESOURCES",
+		4:  "WAIT_REASON_INFEASIBLE",
+		5:  "WAIT_REASON_PLACEMENT_GROUP",
+		6:  "WAIT_REASON_WORKER",
+		7:  "WAIT_REASON_ACTOR_STARTING",
+		8:  "WAIT_REASON_ACTOR_BUSY",
+		9:  "WAIT_REASON_GET",
+		10: "WAIT_REASON_UNREACHABLE",
 	}
 	WaitReason_value = map[string]int32{
 		"WAIT_REASON_UNSPECIFIED":     0,
@@ -684,6 +699,7 @@ var (
 		"WAIT_REASON_ACTOR_STARTING":  7,
 		"WAIT_REASON_ACTOR_BUSY":      8,
 		"WAIT_REASON_GET":             9,
+		"WAIT_REASON_UNREACHABLE":     10,
 	}
 )
 
@@ -1058,7 +1074,9 @@ type NodeInfo struct {
 	// The port on which it serves metrics, or 0. This field and the next are set whenever store is. Older nodes set neither.
 	MetricsPort uint32 `protobuf:"varint,10,opt,name=metrics_port,json=metricsPort,proto3" json:"metrics_port,omitempty"`
 	// The highest limit that its environment allows for a listing of Ray's state API.
-	ListingLimit  uint32 `protobuf:"varint,11,opt,name=listing_limit,json=listingLimit,proto3" json:"listing_limit,omitempty"`
+	ListingLimit uint32 `protobuf:"varint,11,opt,name=listing_limit,json=listingLimit,proto3" json:"listing_limit,omitempty"`
+	// Its current problems, at most 32. They are set whenever store is. Older nodes report none.
+	Problems      []*NodeProblem `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1170,6 +1188,86 @@ func (x *NodeInfo) GetListingLimit() uint32 {
 	return 0
 }
 
+func (x *NodeInfo) GetProblems() []*NodeProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+// NodeProblem is a condition of a node's machine or network that can stop work.
+type NodeProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of the event that has reported it.
+	Kind EventKind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.EventKind" json:"kind,omitempty"`
+	// What is wrong and what to do, as a text that continues "node ID".
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// When it began, Unix time in nanoseconds.
+	SinceUnixNs int64 `protobuf:"varint,3,opt,name=since_unix_ns,json=sinceUnixNs,proto3" json:"since_unix_ns,omitempty"`
+	// The node that cannot be reached, 16 bytes; empty for other kinds.
+	PeerId        []byte `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeProblem) Reset() {
+	*x = NodeProblem{}
+	mi := &file_mobula_v1_state_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeProblem) ProtoMessage() {}
+
+func (x *NodeProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_state_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeProblem.ProtoReflect.Descriptor instead.
+func (*NodeProblem) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *NodeProblem) GetKind() EventKind {
+	if x != nil {
+		return x.Kind
+	}
+	return EventKind_EVENT_KIND_UNSPECIFIED
+}
+
+func (x *NodeProblem) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *NodeProblem) GetSinceUnixNs() int64 {
+	if x != nil {
+		return x.SinceUnixNs
+	}
+	return 0
+}
+
+func (x *NodeProblem) GetPeerId() []byte {
+	if x != nil {
+		return x.PeerId
+	}
+	return nil
+}
+
 // TaskCounts counts the unfinished tasks of a node.
 type TaskCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1185,7 +1283,7 @@ type TaskCounts struct {
 
 func (x *TaskCounts) Reset() {
 	*x = TaskCounts{}
-	mi := &file_mobula_v1_state_proto_msgTypes[5]
+	mi := &file_mobula_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1295,7 @@ func (x *TaskCounts) String() string {
 func (*TaskCounts) ProtoMessage() {}
 
 func (x *TaskCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[5]
+	mi := &file_mobula_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1308,7 @@ func (x *TaskCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCounts.ProtoReflect.Descriptor instead.
 func (*TaskCounts) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TaskCounts) GetWaiting() uint64 {
@@ -1249,7 +1347,7 @@ type WorkerCounts struct {
 
 func (x *WorkerCounts) Reset() {
 	*x = WorkerCounts{}
-	mi := &file_mobula_v1_state_proto_msgTypes[6]
+	mi := &file_mobula_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1261,7 +1359,7 @@ func (x *WorkerCounts) String() string {
 func (*WorkerCounts) ProtoMessage() {}
 
 func (x *WorkerCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[6]
+	mi := &file_mobula_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1274,7 +1372,7 @@ func (x *WorkerCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerCounts.ProtoReflect.Descriptor instead.
 func (*WorkerCounts) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WorkerCounts) GetStarting() uint32 {
@@ -1307,7 +1405,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[7]
+	mi := &file_mobula_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1417,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[7]
+	mi := &file_mobula_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1430,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 // GetStatusResponse is a node's status.
@@ -1364,7 +1462,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[8]
+	mi := &file_mobula_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1474,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[8]
+	mi := &file_mobula_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1487,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetStatusResponse) GetNode() *NodeInfo {
@@ -1471,7 +1569,7 @@ type GetClockRequest struct {
 
 func (x *GetClockRequest) Reset() {
 	*x = GetClockRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[9]
+	mi := &file_mobula_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1581,7 @@ func (x *GetClockRequest) String() string {
 func (*GetClockRequest) ProtoMessage() {}
 
 func (x *GetClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[9]
+	mi := &file_mobula_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1594,7 @@ func (x *GetClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClockRequest.ProtoReflect.Descriptor instead.
 func (*GetClockRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 // GetClockResponse has the time.
@@ -1510,7 +1608,7 @@ type GetClockResponse struct {
 
 func (x *GetClockResponse) Reset() {
 	*x = GetClockResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[10]
+	mi := &file_mobula_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1522,7 +1620,7 @@ func (x *GetClockResponse) String() string {
 func (*GetClockResponse) ProtoMessage() {}
 
 func (x *GetClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[10]
+	mi := &file_mobula_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1535,7 +1633,7 @@ func (x *GetClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClockResponse.ProtoReflect.Descriptor instead.
 func (*GetClockResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetClockResponse) GetUnixNs() int64 {
@@ -1607,7 +1705,7 @@ type TaskInfo struct {
 
 func (x *TaskInfo) Reset() {
 	*x = TaskInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[11]
+	mi := &file_mobula_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1717,7 @@ func (x *TaskInfo) String() string {
 func (*TaskInfo) ProtoMessage() {}
 
 func (x *TaskInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[11]
+	mi := &file_mobula_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1730,7 @@ func (x *TaskInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskInfo.ProtoReflect.Descriptor instead.
 func (*TaskInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TaskInfo) GetTaskId() []byte {
@@ -1854,7 +1952,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[12]
+	mi := &file_mobula_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +1964,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[12]
+	mi := &file_mobula_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +1977,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTasksRequest) GetLimit() uint32 {
@@ -1999,7 +2097,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[13]
+	mi := &file_mobula_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2109,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[13]
+	mi := &file_mobula_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2122,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTasksResponse) GetTasks() []*TaskInfo {
@@ -2073,7 +2171,7 @@ type SummarizeTasksRequest struct {
 
 func (x *SummarizeTasksRequest) Reset() {
 	*x = SummarizeTasksRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[14]
+	mi := &file_mobula_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2183,7 @@ func (x *SummarizeTasksRequest) String() string {
 func (*SummarizeTasksRequest) ProtoMessage() {}
 
 func (x *SummarizeTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[14]
+	mi := &file_mobula_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2196,7 @@ func (x *SummarizeTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeTasksRequest.ProtoReflect.Descriptor instead.
 func (*SummarizeTasksRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SummarizeTasksRequest) GetScope() Scope {
@@ -2125,7 +2223,7 @@ type TaskSummary struct {
 
 func (x *TaskSummary) Reset() {
 	*x = TaskSummary{}
-	mi := &file_mobula_v1_state_proto_msgTypes[15]
+	mi := &file_mobula_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2235,7 @@ func (x *TaskSummary) String() string {
 func (*TaskSummary) ProtoMessage() {}
 
 func (x *TaskSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[15]
+	mi := &file_mobula_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2248,7 @@ func (x *TaskSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSummary.ProtoReflect.Descriptor instead.
 func (*TaskSummary) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TaskSummary) GetFunction() string {
@@ -2196,7 +2294,7 @@ type SummarizeTasksResponse struct {
 
 func (x *SummarizeTasksResponse) Reset() {
 	*x = SummarizeTasksResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[16]
+	mi := &file_mobula_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2306,7 @@ func (x *SummarizeTasksResponse) String() string {
 func (*SummarizeTasksResponse) ProtoMessage() {}
 
 func (x *SummarizeTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[16]
+	mi := &file_mobula_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2319,7 @@ func (x *SummarizeTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeTasksResponse.ProtoReflect.Descriptor instead.
 func (*SummarizeTasksResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SummarizeTasksResponse) GetRows() []*TaskSummary {
@@ -2270,7 +2368,7 @@ type ActorInfo struct {
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[17]
+	mi := &file_mobula_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2380,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[17]
+	mi := &file_mobula_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2393,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ActorInfo) GetRecord() *ActorRecord {
@@ -2381,7 +2479,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[18]
+	mi := &file_mobula_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2491,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[18]
+	mi := &file_mobula_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2504,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListActorsRequest) GetLimit() uint32 {
@@ -2489,7 +2587,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[19]
+	mi := &file_mobula_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2599,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[19]
+	mi := &file_mobula_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2612,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2562,7 +2660,7 @@ type ObjectHolder struct {
 
 func (x *ObjectHolder) Reset() {
 	*x = ObjectHolder{}
-	mi := &file_mobula_v1_state_proto_msgTypes[20]
+	mi := &file_mobula_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2672,7 @@ func (x *ObjectHolder) String() string {
 func (*ObjectHolder) ProtoMessage() {}
 
 func (x *ObjectHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[20]
+	mi := &file_mobula_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2685,7 @@ func (x *ObjectHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectHolder.ProtoReflect.Descriptor instead.
 func (*ObjectHolder) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ObjectHolder) GetPid() int32 {
@@ -2653,7 +2751,7 @@ type ObjectInfo struct {
 
 func (x *ObjectInfo) Reset() {
 	*x = ObjectInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[21]
+	mi := &file_mobula_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +2763,7 @@ func (x *ObjectInfo) String() string {
 func (*ObjectInfo) ProtoMessage() {}
 
 func (x *ObjectInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[21]
+	mi := &file_mobula_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +2776,7 @@ func (x *ObjectInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectInfo.ProtoReflect.Descriptor instead.
 func (*ObjectInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ObjectInfo) GetObjectId() []byte {
@@ -2797,7 +2895,7 @@ type ListObjectsRequest struct {
 
 func (x *ListObjectsRequest) Reset() {
 	*x = ListObjectsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[22]
+	mi := &file_mobula_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2907,7 @@ func (x *ListObjectsRequest) String() string {
 func (*ListObjectsRequest) ProtoMessage() {}
 
 func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[22]
+	mi := &file_mobula_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2920,7 @@ func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ListObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListObjectsRequest) GetLimit() uint32 {
@@ -2898,7 +2996,7 @@ type ListObjectsResponse struct {
 
 func (x *ListObjectsResponse) Reset() {
 	*x = ListObjectsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[23]
+	mi := &file_mobula_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +3008,7 @@ func (x *ListObjectsResponse) String() string {
 func (*ListObjectsResponse) ProtoMessage() {}
 
 func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[23]
+	mi := &file_mobula_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +3021,7 @@ func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ListObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListObjectsResponse) GetObjects() []*ObjectInfo {
@@ -2971,7 +3069,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[24]
+	mi := &file_mobula_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3081,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[24]
+	mi := &file_mobula_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3094,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListNodesRequest) GetLimit() uint32 {
@@ -3044,7 +3142,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[25]
+	mi := &file_mobula_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3154,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[25]
+	mi := &file_mobula_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3167,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -3117,7 +3215,7 @@ type JobInfo struct {
 
 func (x *JobInfo) Reset() {
 	*x = JobInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[26]
+	mi := &file_mobula_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3129,7 +3227,7 @@ func (x *JobInfo) String() string {
 func (*JobInfo) ProtoMessage() {}
 
 func (x *JobInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[26]
+	mi := &file_mobula_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3240,7 @@ func (x *JobInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInfo.ProtoReflect.Descriptor instead.
 func (*JobInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobInfo) GetRecord() *JobRecord {
@@ -3192,7 +3290,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[27]
+	mi := &file_mobula_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3302,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[27]
+	mi := &file_mobula_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3315,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListJobsRequest) GetLimit() uint32 {
@@ -3272,7 +3370,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[28]
+	mi := &file_mobula_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3382,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[28]
+	mi := &file_mobula_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3395,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListJobsResponse) GetJobs() []*JobInfo {
@@ -3363,7 +3461,7 @@ type WorkerInfo struct {
 
 func (x *WorkerInfo) Reset() {
 	*x = WorkerInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[29]
+	mi := &file_mobula_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3473,7 @@ func (x *WorkerInfo) String() string {
 func (*WorkerInfo) ProtoMessage() {}
 
 func (x *WorkerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[29]
+	mi := &file_mobula_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3486,7 @@ func (x *WorkerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerInfo.ProtoReflect.Descriptor instead.
 func (*WorkerInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WorkerInfo) GetWorkerId() []byte {
@@ -3503,7 +3601,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[30]
+	mi := &file_mobula_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3613,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[30]
+	mi := &file_mobula_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3626,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListWorkersRequest) GetLimit() uint32 {
@@ -3590,7 +3688,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[31]
+	mi := &file_mobula_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3700,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[31]
+	mi := &file_mobula_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3713,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*WorkerInfo {
@@ -3663,7 +3761,7 @@ type PlacementGroupRow struct {
 
 func (x *PlacementGroupRow) Reset() {
 	*x = PlacementGroupRow{}
-	mi := &file_mobula_v1_state_proto_msgTypes[32]
+	mi := &file_mobula_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3773,7 @@ func (x *PlacementGroupRow) String() string {
 func (*PlacementGroupRow) ProtoMessage() {}
 
 func (x *PlacementGroupRow) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[32]
+	mi := &file_mobula_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3786,7 @@ func (x *PlacementGroupRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupRow.ProtoReflect.Descriptor instead.
 func (*PlacementGroupRow) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PlacementGroupRow) GetInfo() *PlacementGroupInfo {
@@ -3740,7 +3838,7 @@ type ListPlacementGroupsRequest struct {
 
 func (x *ListPlacementGroupsRequest) Reset() {
 	*x = ListPlacementGroupsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[33]
+	mi := &file_mobula_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3752,7 +3850,7 @@ func (x *ListPlacementGroupsRequest) String() string {
 func (*ListPlacementGroupsRequest) ProtoMessage() {}
 
 func (x *ListPlacementGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[33]
+	mi := &file_mobula_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3765,7 +3863,7 @@ func (x *ListPlacementGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListPlacementGroupsRequest) GetLimit() uint32 {
@@ -3827,7 +3925,7 @@ type ListPlacementGroupsResponse struct {
 
 func (x *ListPlacementGroupsResponse) Reset() {
 	*x = ListPlacementGroupsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[34]
+	mi := &file_mobula_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +3937,7 @@ func (x *ListPlacementGroupsResponse) String() string {
 func (*ListPlacementGroupsResponse) ProtoMessage() {}
 
 func (x *ListPlacementGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[34]
+	mi := &file_mobula_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +3950,7 @@ func (x *ListPlacementGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListPlacementGroupsResponse) GetGroups() []*PlacementGroupRow {
@@ -3906,7 +4004,7 @@ type RuntimeEnvInfo struct {
 
 func (x *RuntimeEnvInfo) Reset() {
 	*x = RuntimeEnvInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[35]
+	mi := &file_mobula_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3918,7 +4016,7 @@ func (x *RuntimeEnvInfo) String() string {
 func (*RuntimeEnvInfo) ProtoMessage() {}
 
 func (x *RuntimeEnvInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[35]
+	mi := &file_mobula_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3931,7 +4029,7 @@ func (x *RuntimeEnvInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuntimeEnvInfo.ProtoReflect.Descriptor instead.
 func (*RuntimeEnvInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RuntimeEnvInfo) GetJobId() []byte {
@@ -3996,7 +4094,7 @@ type ListRuntimeEnvsRequest struct {
 
 func (x *ListRuntimeEnvsRequest) Reset() {
 	*x = ListRuntimeEnvsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[36]
+	mi := &file_mobula_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4008,7 +4106,7 @@ func (x *ListRuntimeEnvsRequest) String() string {
 func (*ListRuntimeEnvsRequest) ProtoMessage() {}
 
 func (x *ListRuntimeEnvsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[36]
+	mi := &file_mobula_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4021,7 +4119,7 @@ func (x *ListRuntimeEnvsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRuntimeEnvsRequest.ProtoReflect.Descriptor instead.
 func (*ListRuntimeEnvsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListRuntimeEnvsRequest) GetLimit() uint32 {
@@ -4053,7 +4151,7 @@ type ListRuntimeEnvsResponse struct {
 
 func (x *ListRuntimeEnvsResponse) Reset() {
 	*x = ListRuntimeEnvsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[37]
+	mi := &file_mobula_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4163,7 @@ func (x *ListRuntimeEnvsResponse) String() string {
 func (*ListRuntimeEnvsResponse) ProtoMessage() {}
 
 func (x *ListRuntimeEnvsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[37]
+	mi := &file_mobula_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4176,7 @@ func (x *ListRuntimeEnvsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRuntimeEnvsResponse.ProtoReflect.Descriptor instead.
 func (*ListRuntimeEnvsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListRuntimeEnvsResponse) GetRuntimeEnvs() []*RuntimeEnvInfo {
@@ -4129,7 +4227,7 @@ type EventInfo struct {
 
 func (x *EventInfo) Reset() {
 	*x = EventInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[38]
+	mi := &file_mobula_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4239,7 @@ func (x *EventInfo) String() string {
 func (*EventInfo) ProtoMessage() {}
 
 func (x *EventInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[38]
+	mi := &file_mobula_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4252,7 @@ func (x *EventInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventInfo.ProtoReflect.Descriptor instead.
 func (*EventInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *EventInfo) GetUnixNs() int64 {
@@ -4240,7 +4338,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[39]
+	mi := &file_mobula_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4252,7 +4350,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[39]
+	mi := &file_mobula_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4265,7 +4363,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListEventsRequest) GetLimit() uint32 {
@@ -4318,7 +4416,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[40]
+	mi := &file_mobula_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4330,7 +4428,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[40]
+	mi := &file_mobula_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4343,7 +4441,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListEventsResponse) GetEvents() []*EventInfo {
@@ -4388,7 +4486,7 @@ type LogFile struct {
 
 func (x *LogFile) Reset() {
 	*x = LogFile{}
-	mi := &file_mobula_v1_state_proto_msgTypes[41]
+	mi := &file_mobula_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4498,7 @@ func (x *LogFile) String() string {
 func (*LogFile) ProtoMessage() {}
 
 func (x *LogFile) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[41]
+	mi := &file_mobula_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4511,7 @@ func (x *LogFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFile.ProtoReflect.Descriptor instead.
 func (*LogFile) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LogFile) GetName() string {
@@ -4473,7 +4571,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[42]
+	mi := &file_mobula_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4485,7 +4583,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[42]
+	mi := &file_mobula_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4498,7 +4596,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListLogsRequest) GetGlob() string {
@@ -4535,7 +4633,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[43]
+	mi := &file_mobula_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4645,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[43]
+	mi := &file_mobula_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4658,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListLogsResponse) GetFiles() []*LogFile {
@@ -4609,7 +4707,7 @@ type ReadLogRequest struct {
 
 func (x *ReadLogRequest) Reset() {
 	*x = ReadLogRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[44]
+	mi := &file_mobula_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4621,7 +4719,7 @@ func (x *ReadLogRequest) String() string {
 func (*ReadLogRequest) ProtoMessage() {}
 
 func (x *ReadLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[44]
+	mi := &file_mobula_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4634,7 +4732,7 @@ func (x *ReadLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogRequest.ProtoReflect.Descriptor instead.
 func (*ReadLogRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReadLogRequest) GetName() string {
@@ -4739,7 +4837,7 @@ type ReadLogResponse struct {
 
 func (x *ReadLogResponse) Reset() {
 	*x = ReadLogResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[45]
+	mi := &file_mobula_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +4849,7 @@ func (x *ReadLogResponse) String() string {
 func (*ReadLogResponse) ProtoMessage() {}
 
 func (x *ReadLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[45]
+	mi := &file_mobula_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +4862,7 @@ func (x *ReadLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogResponse.ProtoReflect.Descriptor instead.
 func (*ReadLogResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReadLogResponse) GetName() string {
@@ -4838,7 +4936,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[46]
+	mi := &file_mobula_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +4948,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[46]
+	mi := &file_mobula_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +4961,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExplainRequest) GetId() []byte {
@@ -4900,7 +4998,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[47]
+	mi := &file_mobula_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +5010,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[47]
+	mi := &file_mobula_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5023,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ExplainResponse) GetText() string {
@@ -4965,7 +5063,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	mi := &file_mobula_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5075,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	mi := &file_mobula_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5088,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExplanationStep) GetDepth() uint32 {
@@ -5057,7 +5155,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[49]
+	mi := &file_mobula_v1_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5167,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[49]
+	mi := &file_mobula_v1_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5180,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DrainRequest) GetNodeId() []byte {
@@ -5117,7 +5215,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[50]
+	mi := &file_mobula_v1_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5129,7 +5227,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[50]
+	mi := &file_mobula_v1_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5142,7 +5240,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainResponse) GetHeld() []string {
@@ -5163,7 +5261,7 @@ type ShutdownRequest struct {
 
 func (x *ShutdownRequest) Reset() {
 	*x = ShutdownRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[51]
+	mi := &file_mobula_v1_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +5273,7 @@ func (x *ShutdownRequest) String() string {
 func (*ShutdownRequest) ProtoMessage() {}
 
 func (x *ShutdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[51]
+	mi := &file_mobula_v1_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +5286,7 @@ func (x *ShutdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownRequest.ProtoReflect.Descriptor instead.
 func (*ShutdownRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShutdownRequest) GetReason() string {
@@ -5209,7 +5307,7 @@ type ShutdownResponse struct {
 
 func (x *ShutdownResponse) Reset() {
 	*x = ShutdownResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[52]
+	mi := &file_mobula_v1_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5221,7 +5319,7 @@ func (x *ShutdownResponse) String() string {
 func (*ShutdownResponse) ProtoMessage() {}
 
 func (x *ShutdownResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[52]
+	mi := &file_mobula_v1_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5234,7 +5332,7 @@ func (x *ShutdownResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownResponse.ProtoReflect.Descriptor instead.
 func (*ShutdownResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ShutdownResponse) GetPid() int32 {
@@ -5275,7 +5373,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\tR\bspillDir\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\v \x01(\x04R\tsentBytes\x12%\n" +
-	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\x93\x03\n" +
+	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xc7\x03\n" +
 	"\bNodeInfo\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordR\x06record\x124\n" +
 	"\tresources\x18\x02 \x03(\v2\x16.mobula.v1.ResourceUseR\tresources\x12)\n" +
@@ -5288,8 +5386,14 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\battempts\x18\t \x01(\x04R\battempts\x12!\n" +
 	"\fmetrics_port\x18\n" +
 	" \x01(\rR\vmetricsPort\x12#\n" +
-	"\rlisting_limit\x18\v \x01(\rR\flistingLimitB\a\n" +
-	"\x05_busy\"X\n" +
+	"\rlisting_limit\x18\v \x01(\rR\flistingLimit\x122\n" +
+	"\bproblems\x18\f \x03(\v2\x16.mobula.v1.NodeProblemR\bproblemsB\a\n" +
+	"\x05_busy\"\x8e\x01\n" +
+	"\vNodeProblem\x12(\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.EventKindR\x04kind\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\"\n" +
+	"\rsince_unix_ns\x18\x03 \x01(\x03R\vsinceUnixNs\x12\x17\n" +
+	"\apeer_id\x18\x04 \x01(\fR\x06peerId\"X\n" +
 	"\n" +
 	"TaskCounts\x12\x18\n" +
 	"\awaiting\x18\x01 \x01(\x04R\awaiting\x12\x16\n" +
@@ -5682,18 +5786,21 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x1aEVENT_SEVERITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13EVENT_SEVERITY_INFO\x10\x01\x12\x18\n" +
 	"\x14EVENT_SEVERITY_ERROR\x10\x02\x12\x1a\n" +
-	"\x16EVENT_SEVERITY_WARNING\x10\x03*\xb5\x01\n" +
+	"\x16EVENT_SEVERITY_WARNING\x10\x03*\x8b\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18EVENT_KIND_OUT_OF_MEMORY\x10\x01\x12\x17\n" +
 	"\x13EVENT_KIND_SPILLING\x10\x02\x12\x17\n" +
 	"\x13EVENT_KIND_DRAINING\x10\x03\x12\x1d\n" +
 	"\x19EVENT_KIND_DRIVER_WARNING\x10\x04\x12\x1d\n" +
-	"\x19EVENT_KIND_NODE_RESTARTED\x10\x05*O\n" +
+	"\x19EVENT_KIND_NODE_RESTARTED\x10\x05\x12\x1f\n" +
+	"\x1bEVENT_KIND_PEER_UNREACHABLE\x10\x06\x12\x18\n" +
+	"\x14EVENT_KIND_DISK_FULL\x10\a\x12\x19\n" +
+	"\x15EVENT_KIND_OPEN_FILES\x10\b*O\n" +
 	"\tLogStream\x12\x1a\n" +
 	"\x16LOG_STREAM_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eLOG_STREAM_OUT\x10\x01\x12\x12\n" +
-	"\x0eLOG_STREAM_ERR\x10\x02*\xa2\x02\n" +
+	"\x0eLOG_STREAM_ERR\x10\x02*\xbf\x02\n" +
 	"\n" +
 	"WaitReason\x12\x1b\n" +
 	"\x17WAIT_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -5705,7 +5812,9 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x12WAIT_REASON_WORKER\x10\x06\x12\x1e\n" +
 	"\x1aWAIT_REASON_ACTOR_STARTING\x10\a\x12\x1a\n" +
 	"\x16WAIT_REASON_ACTOR_BUSY\x10\b\x12\x13\n" +
-	"\x0fWAIT_REASON_GET\x10\t2\x82\n" +
+	"\x0fWAIT_REASON_GET\x10\t\x12\x1b\n" +
+	"\x17WAIT_REASON_UNREACHABLE\x10\n" +
+	"2\x82\n" +
 	"\n" +
 	"\vNodeService\x12F\n" +
 	"\tGetStatus\x12\x1b.mobula.v1.GetStatusRequest\x1a\x1c.mobula.v1.GetStatusResponse\x12C\n" +
@@ -5741,7 +5850,7 @@ func file_mobula_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_mobula_v1_state_proto_goTypes = []any{
 	(Scope)(0),                          // 0: mobula.v1.Scope
 	(TaskState)(0),                      // 1: mobula.v1.TaskState
@@ -5759,184 +5868,187 @@ var file_mobula_v1_state_proto_goTypes = []any{
 	(*ResourceUse)(nil),                 // 13: mobula.v1.ResourceUse
 	(*StoreUse)(nil),                    // 14: mobula.v1.StoreUse
 	(*NodeInfo)(nil),                    // 15: mobula.v1.NodeInfo
-	(*TaskCounts)(nil),                  // 16: mobula.v1.TaskCounts
-	(*WorkerCounts)(nil),                // 17: mobula.v1.WorkerCounts
-	(*GetStatusRequest)(nil),            // 18: mobula.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 19: mobula.v1.GetStatusResponse
-	(*GetClockRequest)(nil),             // 20: mobula.v1.GetClockRequest
-	(*GetClockResponse)(nil),            // 21: mobula.v1.GetClockResponse
-	(*TaskInfo)(nil),                    // 22: mobula.v1.TaskInfo
-	(*ListTasksRequest)(nil),            // 23: mobula.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),           // 24: mobula.v1.ListTasksResponse
-	(*SummarizeTasksRequest)(nil),       // 25: mobula.v1.SummarizeTasksRequest
-	(*TaskSummary)(nil),                 // 26: mobula.v1.TaskSummary
-	(*SummarizeTasksResponse)(nil),      // 27: mobula.v1.SummarizeTasksResponse
-	(*ActorInfo)(nil),                   // 28: mobula.v1.ActorInfo
-	(*ListActorsRequest)(nil),           // 29: mobula.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),          // 30: mobula.v1.ListActorsResponse
-	(*ObjectHolder)(nil),                // 31: mobula.v1.ObjectHolder
-	(*ObjectInfo)(nil),                  // 32: mobula.v1.ObjectInfo
-	(*ListObjectsRequest)(nil),          // 33: mobula.v1.ListObjectsRequest
-	(*ListObjectsResponse)(nil),         // 34: mobula.v1.ListObjectsResponse
-	(*ListNodesRequest)(nil),            // 35: mobula.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),           // 36: mobula.v1.ListNodesResponse
-	(*JobInfo)(nil),                     // 37: mobula.v1.JobInfo
-	(*ListJobsRequest)(nil),             // 38: mobula.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),            // 39: mobula.v1.ListJobsResponse
-	(*WorkerInfo)(nil),                  // 40: mobula.v1.WorkerInfo
-	(*ListWorkersRequest)(nil),          // 41: mobula.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),         // 42: mobula.v1.ListWorkersResponse
-	(*PlacementGroupRow)(nil),           // 43: mobula.v1.PlacementGroupRow
-	(*ListPlacementGroupsRequest)(nil),  // 44: mobula.v1.ListPlacementGroupsRequest
-	(*ListPlacementGroupsResponse)(nil), // 45: mobula.v1.ListPlacementGroupsResponse
-	(*RuntimeEnvInfo)(nil),              // 46: mobula.v1.RuntimeEnvInfo
-	(*ListRuntimeEnvsRequest)(nil),      // 47: mobula.v1.ListRuntimeEnvsRequest
-	(*ListRuntimeEnvsResponse)(nil),     // 48: mobula.v1.ListRuntimeEnvsResponse
-	(*EventInfo)(nil),                   // 49: mobula.v1.EventInfo
-	(*ListEventsRequest)(nil),           // 50: mobula.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),          // 51: mobula.v1.ListEventsResponse
-	(*LogFile)(nil),                     // 52: mobula.v1.LogFile
-	(*ListLogsRequest)(nil),             // 53: mobula.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),            // 54: mobula.v1.ListLogsResponse
-	(*ReadLogRequest)(nil),              // 55: mobula.v1.ReadLogRequest
-	(*ReadLogResponse)(nil),             // 56: mobula.v1.ReadLogResponse
-	(*ExplainRequest)(nil),              // 57: mobula.v1.ExplainRequest
-	(*ExplainResponse)(nil),             // 58: mobula.v1.ExplainResponse
-	(*ExplanationStep)(nil),             // 59: mobula.v1.ExplanationStep
-	(*DrainRequest)(nil),                // 60: mobula.v1.DrainRequest
-	(*DrainResponse)(nil),               // 61: mobula.v1.DrainResponse
-	(*ShutdownRequest)(nil),             // 62: mobula.v1.ShutdownRequest
-	(*ShutdownResponse)(nil),            // 63: mobula.v1.ShutdownResponse
-	nil,                                 // 64: mobula.v1.TaskInfo.LabelsEntry
-	nil,                                 // 65: mobula.v1.TaskInfo.ResourcesEntry
-	nil,                                 // 66: mobula.v1.ActorInfo.LabelsEntry
-	nil,                                 // 67: mobula.v1.ActorInfo.ResourcesEntry
-	(*NodeRecord)(nil),                  // 68: mobula.v1.NodeRecord
-	(TemplateKind)(0),                   // 69: mobula.v1.TemplateKind
-	(ErrorKind)(0),                      // 70: mobula.v1.ErrorKind
-	(Language)(0),                       // 71: mobula.v1.Language
-	(*ActorRecord)(nil),                 // 72: mobula.v1.ActorRecord
-	(ActorStatus)(0),                    // 73: mobula.v1.ActorStatus
-	(*JobRecord)(nil),                   // 74: mobula.v1.JobRecord
-	(JobStatus)(0),                      // 75: mobula.v1.JobStatus
-	(Isolation)(0),                      // 76: mobula.v1.Isolation
-	(*PlacementGroupInfo)(nil),          // 77: mobula.v1.PlacementGroupInfo
-	(PlacementGroupInfo_State)(0),       // 78: mobula.v1.PlacementGroupInfo.State
+	(*NodeProblem)(nil),                 // 16: mobula.v1.NodeProblem
+	(*TaskCounts)(nil),                  // 17: mobula.v1.TaskCounts
+	(*WorkerCounts)(nil),                // 18: mobula.v1.WorkerCounts
+	(*GetStatusRequest)(nil),            // 19: mobula.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),           // 20: mobula.v1.GetStatusResponse
+	(*GetClockRequest)(nil),             // 21: mobula.v1.GetClockRequest
+	(*GetClockResponse)(nil),            // 22: mobula.v1.GetClockResponse
+	(*TaskInfo)(nil),                    // 23: mobula.v1.TaskInfo
+	(*ListTasksRequest)(nil),            // 24: mobula.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),           // 25: mobula.v1.ListTasksResponse
+	(*SummarizeTasksRequest)(nil),       // 26: mobula.v1.SummarizeTasksRequest
+	(*TaskSummary)(nil),                 // 27: mobula.v1.TaskSummary
+	(*SummarizeTasksResponse)(nil),      // 28: mobula.v1.SummarizeTasksResponse
+	(*ActorInfo)(nil),                   // 29: mobula.v1.ActorInfo
+	(*ListActorsRequest)(nil),           // 30: mobula.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),          // 31: mobula.v1.ListActorsResponse
+	(*ObjectHolder)(nil),                // 32: mobula.v1.ObjectHolder
+	(*ObjectInfo)(nil),                  // 33: mobula.v1.ObjectInfo
+	(*ListObjectsRequest)(nil),          // 34: mobula.v1.ListObjectsRequest
+	(*ListObjectsResponse)(nil),         // 35: mobula.v1.ListObjectsResponse
+	(*ListNodesRequest)(nil),            // 36: mobula.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),           // 37: mobula.v1.ListNodesResponse
+	(*JobInfo)(nil),                     // 38: mobula.v1.JobInfo
+	(*ListJobsRequest)(nil),             // 39: mobula.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),            // 40: mobula.v1.ListJobsResponse
+	(*WorkerInfo)(nil),                  // 41: mobula.v1.WorkerInfo
+	(*ListWorkersRequest)(nil),          // 42: mobula.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),         // 43: mobula.v1.ListWorkersResponse
+	(*PlacementGroupRow)(nil),           // 44: mobula.v1.PlacementGroupRow
+	(*ListPlacementGroupsRequest)(nil),  // 45: mobula.v1.ListPlacementGroupsRequest
+	(*ListPlacementGroupsResponse)(nil), // 46: mobula.v1.ListPlacementGroupsResponse
+	(*RuntimeEnvInfo)(nil),              // 47: mobula.v1.RuntimeEnvInfo
+	(*ListRuntimeEnvsRequest)(nil),      // 48: mobula.v1.ListRuntimeEnvsRequest
+	(*ListRuntimeEnvsResponse)(nil),     // 49: mobula.v1.ListRuntimeEnvsResponse
+	(*EventInfo)(nil),                   // 50: mobula.v1.EventInfo
+	(*ListEventsRequest)(nil),           // 51: mobula.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),          // 52: mobula.v1.ListEventsResponse
+	(*LogFile)(nil),                     // 53: mobula.v1.LogFile
+	(*ListLogsRequest)(nil),             // 54: mobula.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),            // 55: mobula.v1.ListLogsResponse
+	(*ReadLogRequest)(nil),              // 56: mobula.v1.ReadLogRequest
+	(*ReadLogResponse)(nil),             // 57: mobula.v1.ReadLogResponse
+	(*ExplainRequest)(nil),              // 58: mobula.v1.ExplainRequest
+	(*ExplainResponse)(nil),             // 59: mobula.v1.ExplainResponse
+	(*ExplanationStep)(nil),             // 60: mobula.v1.ExplanationStep
+	(*DrainRequest)(nil),                // 61: mobula.v1.DrainRequest
+	(*DrainResponse)(nil),               // 62: mobula.v1.DrainResponse
+	(*ShutdownRequest)(nil),             // 63: mobula.v1.ShutdownRequest
+	(*ShutdownResponse)(nil),            // 64: mobula.v1.ShutdownResponse
+	nil,                                 // 65: mobula.v1.TaskInfo.LabelsEntry
+	nil,                                 // 66: mobula.v1.TaskInfo.ResourcesEntry
+	nil,                                 // 67: mobula.v1.ActorInfo.LabelsEntry
+	nil,                                 // 68: mobula.v1.ActorInfo.ResourcesEntry
+	(*NodeRecord)(nil),                  // 69: mobula.v1.NodeRecord
+	(TemplateKind)(0),                   // 70: mobula.v1.TemplateKind
+	(ErrorKind)(0),                      // 71: mobula.v1.ErrorKind
+	(Language)(0),                       // 72: mobula.v1.Language
+	(*ActorRecord)(nil),                 // 73: mobula.v1.ActorRecord
+	(ActorStatus)(0),                    // 74: mobula.v1.ActorStatus
+	(*JobRecord)(nil),                   // 75: mobula.v1.JobRecord
+	(JobStatus)(0),                      // 76: mobula.v1.JobStatus
+	(Isolation)(0),                      // 77: mobula.v1.Isolation
+	(*PlacementGroupInfo)(nil),          // 78: mobula.v1.PlacementGroupInfo
+	(PlacementGroupInfo_State)(0),       // 79: mobula.v1.PlacementGroupInfo.State
 }
 var file_mobula_v1_state_proto_depIdxs = []int32{
 	12, // 0: mobula.v1.Coverage.missing:type_name -> mobula.v1.MissingNode
-	68, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
+	69, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
 	13, // 2: mobula.v1.NodeInfo.resources:type_name -> mobula.v1.ResourceUse
 	14, // 3: mobula.v1.NodeInfo.store:type_name -> mobula.v1.StoreUse
-	15, // 4: mobula.v1.GetStatusResponse.node:type_name -> mobula.v1.NodeInfo
-	16, // 5: mobula.v1.GetStatusResponse.tasks:type_name -> mobula.v1.TaskCounts
-	17, // 6: mobula.v1.GetStatusResponse.workers:type_name -> mobula.v1.WorkerCounts
-	69, // 7: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
-	1,  // 8: mobula.v1.TaskInfo.state:type_name -> mobula.v1.TaskState
-	64, // 9: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
-	70, // 10: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
-	71, // 11: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
-	65, // 12: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
-	1,  // 13: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
-	0,  // 14: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
-	22, // 15: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
-	11, // 16: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 17: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
-	69, // 18: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
-	1,  // 19: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
-	26, // 20: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
-	11, // 21: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	72, // 22: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
-	66, // 23: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
-	67, // 24: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
-	73, // 25: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
-	0,  // 26: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
-	28, // 27: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
-	11, // 28: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
-	2,  // 29: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
-	31, // 30: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
-	2,  // 31: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
-	0,  // 32: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
-	32, // 33: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
-	11, // 34: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 35: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
-	15, // 36: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
-	11, // 37: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
-	74, // 38: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
-	75, // 39: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
-	0,  // 40: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
-	37, // 41: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
-	11, // 42: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
-	3,  // 43: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
-	71, // 44: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
-	76, // 45: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
-	4,  // 46: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
-	3,  // 47: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
-	0,  // 48: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
-	40, // 49: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
-	11, // 50: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
-	77, // 51: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
-	78, // 52: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	0,  // 53: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
-	43, // 54: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
-	11, // 55: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
-	5,  // 56: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
-	0,  // 57: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
-	46, // 58: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
-	11, // 59: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
-	6,  // 60: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
-	7,  // 61: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
-	8,  // 62: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
-	0,  // 63: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
-	49, // 64: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
-	11, // 65: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 66: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
-	52, // 67: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
-	11, // 68: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
-	9,  // 69: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
-	0,  // 70: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
-	0,  // 71: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
-	59, // 72: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
-	10, // 73: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
-	18, // 74: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
-	20, // 75: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
-	23, // 76: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
-	25, // 77: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
-	29, // 78: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
-	33, // 79: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
-	35, // 80: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
-	38, // 81: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
-	41, // 82: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
-	44, // 83: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
-	47, // 84: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
-	50, // 85: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
-	53, // 86: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
-	55, // 87: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
-	57, // 88: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
-	60, // 89: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
-	62, // 90: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
-	19, // 91: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
-	21, // 92: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
-	24, // 93: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
-	27, // 94: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
-	30, // 95: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
-	34, // 96: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
-	36, // 97: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
-	39, // 98: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
-	42, // 99: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
-	45, // 100: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
-	48, // 101: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
-	51, // 102: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
-	54, // 103: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
-	56, // 104: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
-	58, // 105: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
-	61, // 106: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
-	63, // 107: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
-	91, // [91:108] is the sub-list for method output_type
-	74, // [74:91] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	16, // 4: mobula.v1.NodeInfo.problems:type_name -> mobula.v1.NodeProblem
+	8,  // 5: mobula.v1.NodeProblem.kind:type_name -> mobula.v1.EventKind
+	15, // 6: mobula.v1.GetStatusResponse.node:type_name -> mobula.v1.NodeInfo
+	17, // 7: mobula.v1.GetStatusResponse.tasks:type_name -> mobula.v1.TaskCounts
+	18, // 8: mobula.v1.GetStatusResponse.workers:type_name -> mobula.v1.WorkerCounts
+	70, // 9: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
+	1,  // 10: mobula.v1.TaskInfo.state:type_name -> mobula.v1.TaskState
+	65, // 11: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
+	71, // 12: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
+	72, // 13: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
+	66, // 14: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
+	1,  // 15: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
+	0,  // 16: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
+	23, // 17: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
+	11, // 18: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 19: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
+	70, // 20: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
+	1,  // 21: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
+	27, // 22: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
+	11, // 23: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	73, // 24: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
+	67, // 25: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
+	68, // 26: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
+	74, // 27: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
+	0,  // 28: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
+	29, // 29: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
+	11, // 30: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
+	2,  // 31: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
+	32, // 32: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
+	2,  // 33: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
+	0,  // 34: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
+	33, // 35: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
+	11, // 36: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 37: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
+	15, // 38: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
+	11, // 39: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
+	75, // 40: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
+	76, // 41: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
+	0,  // 42: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
+	38, // 43: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
+	11, // 44: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
+	3,  // 45: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
+	72, // 46: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
+	77, // 47: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
+	4,  // 48: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
+	3,  // 49: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
+	0,  // 50: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
+	41, // 51: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
+	11, // 52: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
+	78, // 53: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
+	79, // 54: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	0,  // 55: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
+	44, // 56: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
+	11, // 57: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
+	5,  // 58: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
+	0,  // 59: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
+	47, // 60: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
+	11, // 61: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
+	6,  // 62: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
+	7,  // 63: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
+	8,  // 64: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
+	0,  // 65: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
+	50, // 66: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
+	11, // 67: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 68: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
+	53, // 69: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
+	11, // 70: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
+	9,  // 71: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
+	0,  // 72: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
+	0,  // 73: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
+	60, // 74: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
+	10, // 75: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
+	19, // 76: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
+	21, // 77: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
+	24, // 78: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
+	26, // 79: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
+	30, // 80: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
+	34, // 81: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
+	36, // 82: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
+	39, // 83: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
+	42, // 84: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
+	45, // 85: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
+	48, // 86: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
+	51, // 87: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
+	54, // 88: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
+	56, // 89: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
+	58, // 90: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
+	61, // 91: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
+	63, // 92: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
+	20, // 93: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
+	22, // 94: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
+	25, // 95: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
+	28, // 96: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
+	31, // 97: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
+	35, // 98: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
+	37, // 99: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
+	40, // 100: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
+	43, // 101: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
+	46, // 102: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
+	49, // 103: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
+	52, // 104: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
+	55, // 105: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
+	57, // 106: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
+	59, // 107: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
+	62, // 108: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
+	64, // 109: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
+	93, // [93:110] is the sub-list for method output_type
+	76, // [76:93] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_state_proto_init() }
@@ -5949,14 +6061,14 @@ func file_mobula_v1_state_proto_init() {
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
 	file_mobula_v1_state_proto_msgTypes[4].OneofWrappers = []any{}
-	file_mobula_v1_state_proto_msgTypes[44].OneofWrappers = []any{}
+	file_mobula_v1_state_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_state_proto_rawDesc), len(file_mobula_v1_state_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

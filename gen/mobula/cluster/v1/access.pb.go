@@ -116,6 +116,98 @@ func (x *ProbeResponse) GetServers() []string {
 	return nil
 }
 
+// DialBackRequest names the address that the caller will advertise.
+type DialBackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// HOST:PORT, at most 256 bytes.
+	Address       string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DialBackRequest) Reset() {
+	*x = DialBackRequest{}
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DialBackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DialBackRequest) ProtoMessage() {}
+
+func (x *DialBackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DialBackRequest.ProtoReflect.Descriptor instead.
+func (*DialBackRequest) Descriptor() ([]byte, []int) {
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DialBackRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+// DialBackResponse has the result.
+type DialBackResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the server has not reached the caller there; empty if it has.
+	Failure       string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DialBackResponse) Reset() {
+	*x = DialBackResponse{}
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DialBackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DialBackResponse) ProtoMessage() {}
+
+func (x *DialBackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DialBackResponse.ProtoReflect.Descriptor instead.
+func (*DialBackResponse) Descriptor() ([]byte, []int) {
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DialBackResponse) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // EnlistRequest asks to become a server.
 type EnlistRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -127,7 +219,7 @@ type EnlistRequest struct {
 
 func (x *EnlistRequest) Reset() {
 	*x = EnlistRequest{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[2]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -139,7 +231,7 @@ func (x *EnlistRequest) String() string {
 func (*EnlistRequest) ProtoMessage() {}
 
 func (x *EnlistRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[2]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -152,7 +244,7 @@ func (x *EnlistRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnlistRequest.ProtoReflect.Descriptor instead.
 func (*EnlistRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{2}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *EnlistRequest) GetSecret() []byte {
@@ -177,7 +269,7 @@ type EnlistResponse struct {
 
 func (x *EnlistResponse) Reset() {
 	*x = EnlistResponse{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[3]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -189,7 +281,7 @@ func (x *EnlistResponse) String() string {
 func (*EnlistResponse) ProtoMessage() {}
 
 func (x *EnlistResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[3]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -202,7 +294,7 @@ func (x *EnlistResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnlistResponse.ProtoReflect.Descriptor instead.
 func (*EnlistResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{3}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *EnlistResponse) GetAuthority() []byte {
@@ -241,7 +333,7 @@ type TokenInfo struct {
 
 func (x *TokenInfo) Reset() {
 	*x = TokenInfo{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[4]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -253,7 +345,7 @@ func (x *TokenInfo) String() string {
 func (*TokenInfo) ProtoMessage() {}
 
 func (x *TokenInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[4]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -266,7 +358,7 @@ func (x *TokenInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenInfo.ProtoReflect.Descriptor instead.
 func (*TokenInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{4}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TokenInfo) GetId() string {
@@ -303,7 +395,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[5]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -315,7 +407,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[5]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -328,7 +420,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{5}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateTokenRequest) GetLifetimeNs() int64 {
@@ -360,7 +452,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[6]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +464,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[6]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +477,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{6}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -418,7 +510,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[7]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +522,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[7]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +535,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{7}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{9}
 }
 
 // ListTokensResponse has the tokens.
@@ -457,7 +549,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[8]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -469,7 +561,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[8]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -482,7 +574,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{8}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListTokensResponse) GetTokens() []*TokenInfo {
@@ -503,7 +595,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[9]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +607,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[9]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +620,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{9}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -547,7 +639,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[10]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +651,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_access_proto_msgTypes[10]
+	mi := &file_mobula_cluster_v1_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +664,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{10}
+	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{12}
 }
 
 var File_mobula_cluster_v1_access_proto protoreflect.FileDescriptor
@@ -583,7 +675,11 @@ const file_mobula_cluster_v1_access_proto_rawDesc = "" +
 	"\fProbeRequest\";\n" +
 	"\rProbeResponse\x12\x10\n" +
 	"\x03led\x18\x01 \x01(\bR\x03led\x12\x18\n" +
-	"\aservers\x18\x02 \x03(\tR\aservers\"'\n" +
+	"\aservers\x18\x02 \x03(\tR\aservers\"+\n" +
+	"\x0fDialBackRequest\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\",\n" +
+	"\x10DialBackResponse\x12\x18\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\"'\n" +
 	"\rEnlistRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\"i\n" +
 	"\x0eEnlistResponse\x12\x1c\n" +
@@ -608,9 +704,10 @@ const file_mobula_cluster_v1_access_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\v2\x1c.mobula.cluster.v1.TokenInfoR\x06tokens\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
-	"\x13RevokeTokenResponse2\xc1\x03\n" +
+	"\x13RevokeTokenResponse2\x96\x04\n" +
 	"\rAccessService\x12J\n" +
-	"\x05Probe\x12\x1f.mobula.cluster.v1.ProbeRequest\x1a .mobula.cluster.v1.ProbeResponse\x12M\n" +
+	"\x05Probe\x12\x1f.mobula.cluster.v1.ProbeRequest\x1a .mobula.cluster.v1.ProbeResponse\x12S\n" +
+	"\bDialBack\x12\".mobula.cluster.v1.DialBackRequest\x1a#.mobula.cluster.v1.DialBackResponse\x12M\n" +
 	"\x06Enlist\x12 .mobula.cluster.v1.EnlistRequest\x1a!.mobula.cluster.v1.EnlistResponse\x12\\\n" +
 	"\vCreateToken\x12%.mobula.cluster.v1.CreateTokenRequest\x1a&.mobula.cluster.v1.CreateTokenResponse\x12Y\n" +
 	"\n" +
@@ -629,35 +726,39 @@ func file_mobula_cluster_v1_access_proto_rawDescGZIP() []byte {
 	return file_mobula_cluster_v1_access_proto_rawDescData
 }
 
-var file_mobula_cluster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_mobula_cluster_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_mobula_cluster_v1_access_proto_goTypes = []any{
 	(*ProbeRequest)(nil),        // 0: mobula.cluster.v1.ProbeRequest
 	(*ProbeResponse)(nil),       // 1: mobula.cluster.v1.ProbeResponse
-	(*EnlistRequest)(nil),       // 2: mobula.cluster.v1.EnlistRequest
-	(*EnlistResponse)(nil),      // 3: mobula.cluster.v1.EnlistResponse
-	(*TokenInfo)(nil),           // 4: mobula.cluster.v1.TokenInfo
-	(*CreateTokenRequest)(nil),  // 5: mobula.cluster.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil), // 6: mobula.cluster.v1.CreateTokenResponse
-	(*ListTokensRequest)(nil),   // 7: mobula.cluster.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),  // 8: mobula.cluster.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),  // 9: mobula.cluster.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil), // 10: mobula.cluster.v1.RevokeTokenResponse
+	(*DialBackRequest)(nil),     // 2: mobula.cluster.v1.DialBackRequest
+	(*DialBackResponse)(nil),    // 3: mobula.cluster.v1.DialBackResponse
+	(*EnlistRequest)(nil),       // 4: mobula.cluster.v1.EnlistRequest
+	(*EnlistResponse)(nil),      // 5: mobula.cluster.v1.EnlistResponse
+	(*TokenInfo)(nil),           // 6: mobula.cluster.v1.TokenInfo
+	(*CreateTokenRequest)(nil),  // 7: mobula.cluster.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil), // 8: mobula.cluster.v1.CreateTokenResponse
+	(*ListTokensRequest)(nil),   // 9: mobula.cluster.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),  // 10: mobula.cluster.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),  // 11: mobula.cluster.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil), // 12: mobula.cluster.v1.RevokeTokenResponse
 }
 var file_mobula_cluster_v1_access_proto_depIdxs = []int32{
-	4,  // 0: mobula.cluster.v1.CreateTokenResponse.info:type_name -> mobula.cluster.v1.TokenInfo
-	4,  // 1: mobula.cluster.v1.ListTokensResponse.tokens:type_name -> mobula.cluster.v1.TokenInfo
+	6,  // 0: mobula.cluster.v1.CreateTokenResponse.info:type_name -> mobula.cluster.v1.TokenInfo
+	6,  // 1: mobula.cluster.v1.ListTokensResponse.tokens:type_name -> mobula.cluster.v1.TokenInfo
 	0,  // 2: mobula.cluster.v1.AccessService.Probe:input_type -> mobula.cluster.v1.ProbeRequest
-	2,  // 3: mobula.cluster.v1.AccessService.Enlist:input_type -> mobula.cluster.v1.EnlistRequest
-	5,  // 4: mobula.cluster.v1.AccessService.CreateToken:input_type -> mobula.cluster.v1.CreateTokenRequest
-	7,  // 5: mobula.cluster.v1.AccessService.ListTokens:input_type -> mobula.cluster.v1.ListTokensRequest
-	9,  // 6: mobula.cluster.v1.AccessService.RevokeToken:input_type -> mobula.cluster.v1.RevokeTokenRequest
-	1,  // 7: mobula.cluster.v1.AccessService.Probe:output_type -> mobula.cluster.v1.ProbeResponse
-	3,  // 8: mobula.cluster.v1.AccessService.Enlist:output_type -> mobula.cluster.v1.EnlistResponse
-	6,  // 9: mobula.cluster.v1.AccessService.CreateToken:output_type -> mobula.cluster.v1.CreateTokenResponse
-	8,  // 10: mobula.cluster.v1.AccessService.ListTokens:output_type -> mobula.cluster.v1.ListTokensResponse
-	10, // 11: mobula.cluster.v1.AccessService.RevokeToken:output_type -> mobula.cluster.v1.RevokeTokenResponse
-	7,  // [7:12] is the sub-list for method output_type
-	2,  // [2:7] is the sub-list for method input_type
+	2,  // 3: mobula.cluster.v1.AccessService.DialBack:input_type -> mobula.cluster.v1.DialBackRequest
+	4,  // 4: mobula.cluster.v1.AccessService.Enlist:input_type -> mobula.cluster.v1.EnlistRequest
+	7,  // 5: mobula.cluster.v1.AccessService.CreateToken:input_type -> mobula.cluster.v1.CreateTokenRequest
+	9,  // 6: mobula.cluster.v1.AccessService.ListTokens:input_type -> mobula.cluster.v1.ListTokensRequest
+	11, // 7: mobula.cluster.v1.AccessService.RevokeToken:input_type -> mobula.cluster.v1.RevokeTokenRequest
+	1,  // 8: mobula.cluster.v1.AccessService.Probe:output_type -> mobula.cluster.v1.ProbeResponse
+	3,  // 9: mobula.cluster.v1.AccessService.DialBack:output_type -> mobula.cluster.v1.DialBackResponse
+	5,  // 10: mobula.cluster.v1.AccessService.Enlist:output_type -> mobula.cluster.v1.EnlistResponse
+	8,  // 11: mobula.cluster.v1.AccessService.CreateToken:output_type -> mobula.cluster.v1.CreateTokenResponse
+	10, // 12: mobula.cluster.v1.AccessService.ListTokens:output_type -> mobula.cluster.v1.ListTokensResponse
+	12, // 13: mobula.cluster.v1.AccessService.RevokeToken:output_type -> mobula.cluster.v1.RevokeTokenResponse
+	8,  // [8:14] is the sub-list for method output_type
+	2,  // [2:8] is the sub-list for method input_type
 	2,  // [2:2] is the sub-list for extension type_name
 	2,  // [2:2] is the sub-list for extension extendee
 	0,  // [0:2] is the sub-list for field type_name
@@ -674,7 +775,7 @@ func file_mobula_cluster_v1_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_cluster_v1_access_proto_rawDesc), len(file_mobula_cluster_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	AccessService_Probe_FullMethodName       = "/mobula.cluster.v1.AccessService/Probe"
+	AccessService_DialBack_FullMethodName    = "/mobula.cluster.v1.AccessService/DialBack"
 	AccessService_Enlist_FullMethodName      = "/mobula.cluster.v1.AccessService/Enlist"
 	AccessService_CreateToken_FullMethodName = "/mobula.cluster.v1.AccessService/CreateToken"
 	AccessService_ListTokens_FullMethodName  = "/mobula.cluster.v1.AccessService/ListTokens"
@@ -37,6 +38,8 @@ const (
 type AccessServiceClient interface {
 	// Probe answers immediately, from the server's local state.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
+	// DialBack connects to the calling node, to check that other nodes can reach it. Older servers answer UNIMPLEMENTED.
+	DialBack(ctx context.Context, in *DialBackRequest, opts ...grpc.CallOption) (*DialBackResponse, error)
 	// Enlist gives a node that has joined what it needs to be a server. PERMISSION_DENIED: its token is for members only.
 	Enlist(ctx context.Context, in *EnlistRequest, opts ...grpc.CallOption) (*EnlistResponse, error)
 	// CreateToken creates a join token that expires. It fails with RESOURCE_EXHAUSTED if 1,000 tokens are still valid.
@@ -59,6 +62,16 @@ func (c *accessServiceClient) Probe(ctx context.Context, in *ProbeRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProbeResponse)
 	err := c.cc.Invoke(ctx, AccessService_Probe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessServiceClient) DialBack(ctx context.Context, in *DialBackRequest, opts ...grpc.CallOption) (*DialBackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DialBackResponse)
+	err := c.cc.Invoke(ctx, AccessService_DialBack_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -113,6 +126,8 @@ func (c *accessServiceClient) RevokeToken(ctx context.Context, in *RevokeTokenRe
 type AccessServiceServer interface {
 	// Probe answers immediately, from the server's local state.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
+	// DialBack connects to the calling node, to check that other nodes can reach it. Older servers answer UNIMPLEMENTED.
+	DialBack(context.Context, *DialBackRequest) (*DialBackResponse, error)
 	// Enlist gives a node that has joined what it needs to be a server. PERMISSION_DENIED: its token is for members only.
 	Enlist(context.Context, *EnlistRequest) (*EnlistResponse, error)
 	// CreateToken creates a join token that expires. It fails with RESOURCE_EXHAUSTED if 1,000 tokens are still valid.
@@ -133,6 +148,9 @@ type UnimplementedAccessServiceServer struct{}
 
 func (UnimplementedAccessServiceServer) Probe(context.Context, *ProbeRequest) (*ProbeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Probe not implemented")
+}
+func (UnimplementedAccessServiceServer) DialBack(context.Context, *DialBackRequest) (*DialBackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DialBack not implemented")
 }
 func (UnimplementedAccessServiceServer) Enlist(context.Context, *EnlistRequest) (*EnlistResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Enlist not implemented")
@@ -181,6 +199,24 @@ func _AccessService_Probe_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AccessServiceServer).Probe(ctx, req.(*ProbeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AccessService_DialBack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DialBackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).DialBack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_DialBack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).DialBack(ctx, req.(*DialBackRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -267,6 +303,10 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Probe",
 			Handler:    _AccessService_Probe_Handler,
+		},
+		{
+			MethodName: "DialBack",
+			Handler:    _AccessService_DialBack_Handler,
 		},
 		{
 			MethodName: "Enlist",

@@ -84,6 +84,9 @@ class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EVENT_KIND_DRAINING: _ClassVar[EventKind]
     EVENT_KIND_DRIVER_WARNING: _ClassVar[EventKind]
     EVENT_KIND_NODE_RESTARTED: _ClassVar[EventKind]
+    EVENT_KIND_PEER_UNREACHABLE: _ClassVar[EventKind]
+    EVENT_KIND_DISK_FULL: _ClassVar[EventKind]
+    EVENT_KIND_OPEN_FILES: _ClassVar[EventKind]
 
 class LogStream(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -103,6 +106,7 @@ class WaitReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     WAIT_REASON_ACTOR_STARTING: _ClassVar[WaitReason]
     WAIT_REASON_ACTOR_BUSY: _ClassVar[WaitReason]
     WAIT_REASON_GET: _ClassVar[WaitReason]
+    WAIT_REASON_UNREACHABLE: _ClassVar[WaitReason]
 SCOPE_UNSPECIFIED: Scope
 SCOPE_CLUSTER: Scope
 SCOPE_SHARE: Scope
@@ -150,6 +154,9 @@ EVENT_KIND_SPILLING: EventKind
 EVENT_KIND_DRAINING: EventKind
 EVENT_KIND_DRIVER_WARNING: EventKind
 EVENT_KIND_NODE_RESTARTED: EventKind
+EVENT_KIND_PEER_UNREACHABLE: EventKind
+EVENT_KIND_DISK_FULL: EventKind
+EVENT_KIND_OPEN_FILES: EventKind
 LOG_STREAM_UNSPECIFIED: LogStream
 LOG_STREAM_OUT: LogStream
 LOG_STREAM_ERR: LogStream
@@ -163,6 +170,7 @@ WAIT_REASON_WORKER: WaitReason
 WAIT_REASON_ACTOR_STARTING: WaitReason
 WAIT_REASON_ACTOR_BUSY: WaitReason
 WAIT_REASON_GET: WaitReason
+WAIT_REASON_UNREACHABLE: WaitReason
 
 class Coverage(_message.Message):
     __slots__ = ("nodes", "missing")
@@ -219,7 +227,7 @@ class StoreUse(_message.Message):
     def __init__(self, capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., pinned_bytes: _Optional[int] = ..., segments: _Optional[int] = ..., objects: _Optional[int] = ..., waiting: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., spilled_bytes: _Optional[int] = ..., spill_dir: _Optional[str] = ..., sent_bytes: _Optional[int] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class NodeInfo(_message.Message):
-    __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns", "busy", "drivers", "attempts", "metrics_port", "listing_limit")
+    __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns", "busy", "drivers", "attempts", "metrics_port", "listing_limit", "problems")
     RECORD_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     STORE_FIELD_NUMBER: _ClassVar[int]
@@ -231,6 +239,7 @@ class NodeInfo(_message.Message):
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     METRICS_PORT_FIELD_NUMBER: _ClassVar[int]
     LISTING_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.NodeRecord
     resources: _containers.RepeatedCompositeFieldContainer[ResourceUse]
     store: StoreUse
@@ -242,7 +251,20 @@ class NodeInfo(_message.Message):
     attempts: int
     metrics_port: int
     listing_limit: int
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ..., metrics_port: _Optional[int] = ..., listing_limit: _Optional[int] = ...) -> None: ...
+    problems: _containers.RepeatedCompositeFieldContainer[NodeProblem]
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ..., metrics_port: _Optional[int] = ..., listing_limit: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[NodeProblem, _Mapping]]] = ...) -> None: ...
+
+class NodeProblem(_message.Message):
+    __slots__ = ("kind", "message", "since_unix_ns", "peer_id")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    PEER_ID_FIELD_NUMBER: _ClassVar[int]
+    kind: EventKind
+    message: str
+    since_unix_ns: int
+    peer_id: bytes
+    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., message: _Optional[str] = ..., since_unix_ns: _Optional[int] = ..., peer_id: _Optional[bytes] = ...) -> None: ...
 
 class TaskCounts(_message.Message):
     __slots__ = ("waiting", "queued", "running")

@@ -445,6 +445,13 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
    * @generated from field: uint32 listing_limit = 11;
    */
   listingLimit: number;
+
+  /**
+   * Its current problems, at most 32. They are set whenever store is. Older nodes report none.
+   *
+   * @generated from field: repeated mobula.v1.NodeProblem problems = 12;
+   */
+  problems: NodeProblem[];
 };
 
 /**
@@ -530,6 +537,13 @@ export declare type NodeInfoJson = {
    * @generated from field: uint32 listing_limit = 11;
    */
   listingLimit?: number;
+
+  /**
+   * Its current problems, at most 32. They are set whenever store is. Older nodes report none.
+   *
+   * @generated from field: repeated mobula.v1.NodeProblem problems = 12;
+   */
+  problems?: NodeProblemJson[];
 };
 
 /**
@@ -537,6 +551,82 @@ export declare type NodeInfoJson = {
  * Use `create(NodeInfoSchema)` to create a new message.
  */
 export declare const NodeInfoSchema: GenMessage<NodeInfo, {jsonType: NodeInfoJson}>;
+
+/**
+ * NodeProblem is a condition of a node's machine or network that can stop work.
+ *
+ * @generated from message mobula.v1.NodeProblem
+ */
+export declare type NodeProblem = Message<"mobula.v1.NodeProblem"> & {
+  /**
+   * The kind of the event that has reported it.
+   *
+   * @generated from field: mobula.v1.EventKind kind = 1;
+   */
+  kind: EventKind;
+
+  /**
+   * What is wrong and what to do, as a text that continues "node ID".
+   *
+   * @generated from field: string message = 2;
+   */
+  message: string;
+
+  /**
+   * When it began, Unix time in nanoseconds.
+   *
+   * @generated from field: int64 since_unix_ns = 3;
+   */
+  sinceUnixNs: bigint;
+
+  /**
+   * The node that cannot be reached, 16 bytes; empty for other kinds.
+   *
+   * @generated from field: bytes peer_id = 4;
+   */
+  peerId: Uint8Array;
+};
+
+/**
+ * NodeProblem is a condition of a node's machine or network that can stop work.
+ *
+ * @generated from message mobula.v1.NodeProblem
+ */
+export declare type NodeProblemJson = {
+  /**
+   * The kind of the event that has reported it.
+   *
+   * @generated from field: mobula.v1.EventKind kind = 1;
+   */
+  kind?: EventKindJson;
+
+  /**
+   * What is wrong and what to do, as a text that continues "node ID".
+   *
+   * @generated from field: string message = 2;
+   */
+  message?: string;
+
+  /**
+   * When it began, Unix time in nanoseconds.
+   *
+   * @generated from field: int64 since_unix_ns = 3;
+   */
+  sinceUnixNs?: string;
+
+  /**
+   * The node that cannot be reached, 16 bytes; empty for other kinds.
+   *
+   * @generated from field: bytes peer_id = 4;
+   */
+  peerId?: string;
+};
+
+/**
+ * Describes the message mobula.v1.NodeProblem.
+ * Use `create(NodeProblemSchema)` to create a new message.
+ */
+export declare const NodeProblemSchema: GenMessage<NodeProblem, {jsonType: NodeProblemJson}>;
 
 /**
  * TaskCounts counts the unfinished tasks of a node.
@@ -5564,6 +5654,27 @@ export enum EventKind {
    * @generated from enum value: EVENT_KIND_NODE_RESTARTED = 5;
    */
   NODE_RESTARTED = 5,
+
+  /**
+   * A node cannot connect to another node that is alive.
+   *
+   * @generated from enum value: EVENT_KIND_PEER_UNREACHABLE = 6;
+   */
+  PEER_UNREACHABLE = 6,
+
+  /**
+   * A disk that a node writes to is full.
+   *
+   * @generated from enum value: EVENT_KIND_DISK_FULL = 7;
+   */
+  DISK_FULL = 7,
+
+  /**
+   * A node is at or near its limit on open files.
+   *
+   * @generated from enum value: EVENT_KIND_OPEN_FILES = 8;
+   */
+  OPEN_FILES = 8,
 }
 
 /**
@@ -5571,7 +5682,7 @@ export enum EventKind {
  *
  * @generated from enum mobula.v1.EventKind
  */
-export declare type EventKindJson = "EVENT_KIND_UNSPECIFIED" | "EVENT_KIND_OUT_OF_MEMORY" | "EVENT_KIND_SPILLING" | "EVENT_KIND_DRAINING" | "EVENT_KIND_DRIVER_WARNING" | "EVENT_KIND_NODE_RESTARTED";
+export declare type EventKindJson = "EVENT_KIND_UNSPECIFIED" | "EVENT_KIND_OUT_OF_MEMORY" | "EVENT_KIND_SPILLING" | "EVENT_KIND_DRAINING" | "EVENT_KIND_DRIVER_WARNING" | "EVENT_KIND_NODE_RESTARTED" | "EVENT_KIND_PEER_UNREACHABLE" | "EVENT_KIND_DISK_FULL" | "EVENT_KIND_OPEN_FILES";
 
 /**
  * Describes the enum mobula.v1.EventKind.
@@ -5693,6 +5804,13 @@ export enum WaitReason {
    * @generated from enum value: WAIT_REASON_GET = 9;
    */
   GET = 9,
+
+  /**
+   * Its node cannot connect to the nodes that could run it.
+   *
+   * @generated from enum value: WAIT_REASON_UNREACHABLE = 10;
+   */
+  UNREACHABLE = 10,
 }
 
 /**
@@ -5700,7 +5818,7 @@ export enum WaitReason {
  *
  * @generated from enum mobula.v1.WaitReason
  */
-export declare type WaitReasonJson = "WAIT_REASON_UNSPECIFIED" | "WAIT_REASON_ARGUMENTS" | "WAIT_REASON_RUNTIME_ENV" | "WAIT_REASON_RESOURCES" | "WAIT_REASON_INFEASIBLE" | "WAIT_REASON_PLACEMENT_GROUP" | "WAIT_REASON_WORKER" | "WAIT_REASON_ACTOR_STARTING" | "WAIT_REASON_ACTOR_BUSY" | "WAIT_REASON_GET";
+export declare type WaitReasonJson = "WAIT_REASON_UNSPECIFIED" | "WAIT_REASON_ARGUMENTS" | "WAIT_REASON_RUNTIME_ENV" | "WAIT_REASON_RESOURCES" | "WAIT_REASON_INFEASIBLE" | "WAIT_REASON_PLACEMENT_GROUP" | "WAIT_REASON_WORKER" | "WAIT_REASON_ACTOR_STARTING" | "WAIT_REASON_ACTOR_BUSY" | "WAIT_REASON_GET" | "WAIT_REASON_UNREACHABLE";
 
 /**
  * Describes the enum mobula.v1.WaitReason.
