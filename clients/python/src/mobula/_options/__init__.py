@@ -1,12 +1,23 @@
-"""What Data, Tune, Train and RL do with each option, config key and hook: none is accepted and then ignored.
+"""What the libraries do with each of Ray's options, config keys and hooks: it is implemented, a hint that cannot change a result, or refused.
 
-A library refuses what it does not implement with ``unsupported``. The modules ``data``, ``tune``, ``train`` and ``rl`` hold the table,
-whose format ``table`` describes. Only tests import those five modules.
+A library refuses what it does not implement with ``unsupported``. ``ray_keywords`` and ``refuse_attributes`` cover the keywords and the attributes
+that only Ray has. tests/libraries/ray_api compares the libraries with an installed Ray, and fails for a name that none of these covers.
+
+The modules ``data``, ``tune``, ``train`` and ``rl`` hold the table of Mobula's own options, whose format ``table`` describes. Only tests import them.
 """
 
 from __future__ import annotations
 
-BRIDGE_ADVICE = "with Ray installed, `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
+import functools
+import inspect
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, NoReturn, TypeVar, cast
+
+BRIDGE_ADVICE = "with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
+
+_Callable = TypeVar("_Callable", bound=Callable[..., Any])
+_Class = TypeVar("_Class", bound=type)
 
 
 def unsupported(what: str, advice: str = "", *, error: type[Exception] = ValueError) -> Exception:
@@ -18,3 +29,83 @@ def unsupported(what: str, advice: str = "", *, error: type[Exception] = ValueEr
         error: the class of the error.
     """
     return error("; ".join(filter(None, [f"Mobula does not support {what}", advice, BRIDGE_ADVICE])))
+
+
+@dataclass(frozen=True, slots=True)
+class RayKeywords:
+    """The keywords that only Ray's version of a function has. ``ray_keywords`` describes the fields."""
+
+    owner: str
+    hints: frozenset[str]
+    refused: Mapping[str, object]
+    own: frozenset[str] | None
+    """The function's own parameters, if all other keywords are refused."""
+
+    def filter(self, keywords: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns the keywords for Mobula's function. Raises TypeError for a refused keyword."""
+        kept = {}
+        for name, value in keywords.items():
+            if name in self.hints or (name in self.refused and _is_neutral(value, self.refused[name])):
+                continue
+            if name in self.refused or (self.own is not None and name not in self.own):
+                raise unsupported(f"the option {name} of {self.owner}", error=TypeError)
+            kept[name] = value
+        return kept
+
+
+def _is_neutral(value: object, neutral: object) -> bool:
+    return value is None or (isinstance(value, type(neutral)) and value == neutral)
+
+
+def ray_keywords(*, hints: str = "", refused: Mapping[str, object] | None = None, refuse_others: bool = False) -> Callable[[_Callable], _Callable]:
+    """Returns a decorator that lets a function, a method or the constructor of a class take keywords that only Ray has.
+
+    The decorator goes above ``@dataclass``, and below ``@classmethod``. The function never receives these keywords.
+
+    Args:
+        hints: the keywords that cannot change a result, separated by spaces. A comment at the decorator gives the reason.
+        refused: the keywords that raise TypeError, each with the value that asks for what Mobula does anyway. That value and None are accepted.
+        refuse_others: whether every unknown keyword is refused too. It is for functions that take ``**kwargs`` in Ray.
+    """
+
+    def decorate(target: Any) -> Any:
+        function = cast(Any, target).__init__ if isinstance(target, type) else target
+        own = frozenset(inspect.signature(function).parameters) if refuse_others else None
+        keywords = RayKeywords(target.__qualname__.removesuffix(".__init__"), frozenset(hints.split()), refused or {}, own)
+
+        @functools.wraps(function)
+        def call(*args: Any, **kwargs: Any) -> Any:
+            return function(*args, **keywords.filter(kwargs))
+
+        vars(call)["__ray_keywords__"] = keywords
+        if function is target:
+            return call
+        target.__init__ = call
+        return target
+
+    return decorate
+
+
+class _RefusedAttribute:
+    """An attribute that only Ray's version of a class has. A subclass or an instance may define its own."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, instance: object, owner: type | None = None) -> NoReturn:
+        raise unsupported(self._name, error=AttributeError)
+
+
+def refuse_attributes(names: str) -> Callable[[_Class], _Class]:
+    """Returns a class decorator for the methods and properties that only Ray has, whose names are separated by spaces.
+
+    Reading one raises an AttributeError that names the bridge, so ``hasattr`` is false.
+    """
+
+    def decorate(cls: _Class) -> _Class:
+        for name in names.split():
+            assert not hasattr(cls, name), f"invariant: {cls.__name__} implements {name}"
+            setattr(cls, name, _RefusedAttribute(f"{cls.__name__}.{name}"))
+        return cls
+
+    return decorate

@@ -1,0 +1,85 @@
+"""Writes the public names, keywords and settings of the installed Ray as JSON: `python read_ray_api.py FILE`. Ray's core is not started."""
+
+import dataclasses
+import enum
+import importlib
+import inspect
+import json
+import sys
+from pathlib import Path
+
+# The modules of Ray's API reference, below each library. A module that Mobula lacks altogether is refused when it is imported.
+MODULES = {
+    "data": "aggregate block context datasource datatype expressions grouped_data preprocessor preprocessors",
+    "train": "backend collective torch xgboost lightgbm v2.api.data_parallel_trainer",
+    "tune": "experiment logger schedulers search search.bayesopt search.hyperopt search.optuna search.sample stopper utils "
+    "integration.lightgbm integration.ray_train integration.xgboost",
+    "serve": "config context exceptions handle metrics schema",
+}
+
+
+def literal(value):
+    """Returns a list with a default value, or an empty list if JSON cannot hold it."""
+    return [value] if type(value) in (type(None), bool, int, float, str) else []
+
+
+def parameters(value, is_method=False):
+    try:
+        found = list(inspect.signature(value).parameters.values())[is_method:]
+    except (TypeError, ValueError):
+        return []
+    return [{"name": each.name, "kind": each.kind.name, "default": literal(each.default)} for each in found]
+
+
+def describe(value, package="ray"):
+    """Returns the parameters of a function, or the parameters, members and fields of a class."""
+    if not inspect.isclass(value):
+        return {"parameters": parameters(value)} if inspect.isfunction(value) else {}
+    if issubclass(value, enum.Enum):
+        return {"members": {name: {} for name in value.__members__}}
+    fields = [field.name for field in dataclasses.fields(value)] if dataclasses.is_dataclass(value) else getattr(value, "model_fields", ())
+    members = {name: {} for name in fields}
+    validators = getattr(value, "__pydantic_decorators__", None)
+    internal = (
+        {"model_config", "model_post_init"}.union(*(getattr(validators, kind.name) for kind in dataclasses.fields(validators))) if validators else ()
+    )
+    for base in reversed(value.__mro__):
+        for name, member in vars(base).items() if base.__module__.partition(".")[0] == package else ():
+            function = getattr(member, "__func__", member)
+            if name not in internal:
+                is_function = inspect.isfunction(function) and name not in fields
+                members[name] = {"parameters": parameters(function, not isinstance(member, staticmethod))} if is_function else {}
+    return {"parameters": parameters(value), "members": {name: member for name, member in members.items() if not name.startswith("_")}}
+
+
+def public_names(module):
+    """Returns the names that a module exports, and those that it defines and marks as an API."""
+    marked = [
+        name
+        for name, value in vars(module).items()
+        if getattr(value, "_annotated", None) == name and (value.__module__ == module.__name__ or hasattr(module, "__path__"))
+    ]
+    return sorted(name for name in {*getattr(module, "__all__", ()), *marked} if not name.startswith("_") and hasattr(module, name))
+
+
+def library(name):
+    modules = [importlib.import_module(f"ray.{name}.{path}".rstrip(".")) for path in ["", *MODULES[name].split()]]
+    return {f"{module.__name__}.{each}": describe(getattr(module, each)) for module in modules for each in public_names(module)}
+
+
+def settings(instance):
+    names = [name.lstrip("_") for name in vars(instance)]
+    return {name: literal(getattr(instance, name)) for name in names if hasattr(instance, name) and not callable(getattr(instance, name))}
+
+
+def main():
+    import ray.data
+
+    api = {name: library(name) for name in MODULES}
+    for name in ("DataContext", "ExecutionOptions"):
+        api["data"][f"ray.data.{name}"]["settings"] = settings(getattr(ray.data, name)())
+    Path(sys.argv[1]).write_text(json.dumps(api))
+
+
+if __name__ == "__main__":
+    main()
