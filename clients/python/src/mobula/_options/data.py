@@ -28,8 +28,8 @@ def _config_keys() -> dict[str, Sequence[str]]:
         keys[options.__name__] = [name for name in options.__annotations__ if name not in getattr(base, "__annotations__", ())]
     return {
         **keys,
-        "DataContext": [*_settings.LOGGING_HINTS.split(), *_settings.ENGINE_HINTS.split(), *_settings.FIXED_SETTINGS["DataContext"]],
-        "ExecutionOptions": [*_settings.LOCALITY_HINTS.split(), *_settings.FIXED_SETTINGS["ExecutionOptions"]],
+        "DataContext": [*_settings.LOGGING_HINTS, *_settings.ENGINE_HINTS, *_settings.UNREAD_HINTS, *_settings.FIXED_SETTINGS["DataContext"]],
+        "ExecutionOptions": [*_settings.LOCALITY_HINTS, *_settings.FIXED_SETTINGS["ExecutionOptions"]],
         "Datasource": _DATASOURCE_HINTS.split(),
         "FileBasedDatasource": _FILE_DATASOURCE_HINTS.split(),
     }
@@ -69,16 +69,17 @@ TABLE = Table(
             "execution_options": _WORKERS,
             "max_errored_blocks": Tested("test_as_many_failed_tasks_as_allowed_are_left_out"),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
-            _settings.LOGGING_HINTS: Hint("It only chooses what Ray prints and measures."),
-            _settings.ENGINE_HINTS: Hint("It only tunes how Ray's engine stores, moves and schedules blocks."),
+            " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),
+            " ".join(_settings.ENGINE_HINTS): Hint("It only tunes how Ray's engine stores, moves and schedules blocks."),
             " ".join(_settings.FIXED_SETTINGS["DataContext"]): Refused("setattr(DataContext(), '$option', 'on')"),
-            "custom_execution_callback_classes retried_io_errors any_other_key": Refused("setattr(DataContext(), '$option', [])"),
+            " ".join(_settings.UNREAD_HINTS): Hint("Ray does not read it either."),
         },
+        "AutoscalingConfig": {" ".join(_settings.AutoscalingConfig.__match_args__): Hint("It only chooses when a pool of actors is resized.")},
         "ExecutionOptions": {
             "resource_limits exclude_resources": _WORKERS,
             "preserve_order": Hint("Rows always keep their order."),
             "verbose_progress": Hint("It only chooses how much progress is printed."),
-            _settings.LOCALITY_HINTS: Hint("It only chooses among the nodes on which a task may run."),
+            " ".join(_settings.LOCALITY_HINTS): Hint("It only chooses among the nodes on which a task may run."),
             "label_selector": Refused("setattr(ExecutionOptions(), '$option', {'zone': 'a'})"),
         },
         "ExecutionResources ExecutionResources.for_limits ExecutionResources.copy": {"cpu gpu object_store_memory": _WORKERS},

@@ -6,9 +6,9 @@ import copy
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from mobula.data._settings import check_setting
+from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy
 
-__all__ = ["DataContext", "ExecutionOptions", "ExecutionResources"]
+__all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOptions", "ExecutionResources"]
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class ExecutionResources:
 
 
 @dataclass
-class ExecutionOptions:
+class ExecutionOptions(Settings):
     """The limits of a dataset run.
 
     Attributes:
@@ -46,14 +46,11 @@ class ExecutionOptions:
     preserve_order: bool = True
     verbose_progress: bool = False
 
-    def __setattr__(self, name: str, value: object) -> None:
-        if name not in self.__match_args__:
-            check_setting("ExecutionOptions", name, value)
-        super().__setattr__(name, value)
+    _OWNER = "ExecutionOptions"
 
 
 @dataclass
-class DataContext:
+class DataContext(Settings):
     """The settings of datasets. A dataset copies the current settings when it is created.
 
     Attributes:
@@ -69,13 +66,7 @@ class DataContext:
     execution_options: ExecutionOptions = field(default_factory=ExecutionOptions)
     enable_progress_bars: bool = True
 
-    # What Ray prints, and programs turn off. Here it is always off.
-    enable_operator_progress_bars: ClassVar[bool] = False
-    enable_rich_progress_bars: ClassVar[bool] = False
-    print_on_execution_start: ClassVar[bool] = False
-    use_ray_tqdm: ClassVar[bool] = False
-    verbose_stats_logs: ClassVar[bool] = False
-
+    _OWNER = "DataContext"
     _current: ClassVar[DataContext | None] = None
 
     @staticmethod
@@ -88,8 +79,3 @@ class DataContext:
     def copy(self) -> DataContext:
         """Returns settings that change independently of these."""
         return copy.deepcopy(self)
-
-    def __setattr__(self, name: str, value: object) -> None:
-        if name not in self.__match_args__:
-            check_setting("DataContext", name, value)
-        super().__setattr__(name, value)

@@ -1,0 +1,38 @@
+"""Settings of Ray Data that cannot change a result do not stop a program."""
+
+import pickle
+
+import pytest
+
+from mobula import data
+from mobula.data import _settings
+from mobula.ray.data.context import DatasetContext, ShuffleStrategy
+
+
+def test_every_hint_can_be_read_and_written(caplog):
+    context = DatasetContext()
+    for name in *_settings.LOGGING_HINTS, *_settings.ENGINE_HINTS, "verbose_progress", "max_parallelism", "target_shuffle_buffer_size":
+        setattr(context, name, getattr(context, name))
+    context.shuffle_strategy = ShuffleStrategy.HASH_SHUFFLE
+    assert pickle.loads(pickle.dumps(context)).shuffle_strategy == "hash_shuffle"
+    assert context.execution_options.actor_locality_enabled and not context.enforce_schemas and not caplog.records
+
+
+def test_a_nested_hint_belongs_to_one_context():
+    context = data.DataContext()
+    context.issue_detectors_config.high_memory_detector_config.detection_time_interval_s = -1
+    detectors = [each.issue_detectors_config.high_memory_detector_config for each in (context.copy(), data.DataContext())]
+    assert [each.detection_time_interval_s for each in detectors] == [-1, 30]
+
+
+def test_an_attribute_that_ray_does_not_have_gives_one_warning(caplog):
+    context = data.DataContext()
+    assert not hasattr(context, "team")
+    context.team = "search"
+    context.team = "ads"
+    assert context.copy().team == "ads" and caplog.text.count("DataContext.team has no effect") == 1
+
+
+def test_a_refused_setting_cannot_be_changed_in_place():
+    with pytest.raises(AttributeError, match=r"retried_io_errors.*--libraries=ray"):
+        data.DataContext().retried_io_errors.append("timeout")
