@@ -98,6 +98,7 @@ type Class struct {
 	overdueReports uint8 // consecutive Overdue effects, up to overdueDoublingsMax
 	checkAt        int64 // when to check its backlog next
 	checkAbove     int   // its backlog is checked before that time if its queue gets longer than this
+	roundTripNs    int64 // see SetRoundTrip
 
 	ringLinks links[Class] // in the job's ring while the queue is not empty
 }

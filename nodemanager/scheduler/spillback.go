@@ -9,6 +9,7 @@ import (
 
 // Spillback is based on one estimate: how many tasks of a class this node will have started within SpillbackAfterNs. Queued tasks beyond
 // that number are the Backlog, and may be forwarded. If fewer tasks are queued, the difference is the Capacity for tasks of other nodes.
+// For a class of such tasks, the estimate also covers the round trip to their owner (see Class.SetRoundTrip).
 //
 // While spillback is enabled, each class with queued tasks is watched. Its backlog is checked when watching starts, when its queue grows
 // beyond the last estimate, and periodically in Tick. The cost of an event therefore does not depend on the queue length, and a single
@@ -127,10 +128,10 @@ func (s *Scheduler) Capacity(c *Class, now int64) int {
 	room := lanes * s.startsPerLane(c, 0)
 	switch {
 	case c.runs == 0 || c.spec.Actor || contested:
-	case c.nsPerTask() <= s.cfg.SpillbackAfterNs:
+	case c.nsPerTask() <= c.allowedWaitNs(&s.cfg):
 		room += s.upcomingStarts(c, now)
 	case !c.noPipeline: // A report is used for longer than one run, so this is the average over time.
-		room += int(int64(lanes+c.running) * s.cfg.SpillbackAfterNs / c.nsPerTask())
+		room += int(int64(lanes+c.running) * c.allowedWaitNs(&s.cfg) / c.nsPerTask())
 	}
 	return max(0, room-c.queue.n)
 }
@@ -250,7 +251,7 @@ func (s *Scheduler) checkBacklog(now int64) {
 // startsPerLane returns how many tasks of a class a lane will have started within SpillbackAfterNs, if the lane becomes free in freeIn
 // nanoseconds.
 func (s *Scheduler) startsPerLane(c *Class, freeIn int64) int {
-	left := s.cfg.SpillbackAfterNs - freeIn
+	left := c.allowedWaitNs(&s.cfg) - freeIn
 	switch {
 	case left < 0:
 		return 0

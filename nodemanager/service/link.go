@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
@@ -49,6 +50,7 @@ type link struct {
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	queries            sentQueries
+	roundTrip          scheduler.RoundTrip // measured with the requests for capacity reports
 
 	id          []byte            // chosen by the node that opened the link; empty if that node cannot be fenced
 	labels      map[string]string // the peer's labels, once it has reserved bundles over this link

@@ -39,6 +39,9 @@ const capacityRequestSpacing = time.Millisecond
 // this node, and the last reported total and concurrency.
 type offeredCapacity struct {
 	number, taken, reported, concurrent uint32
+
+	askedNs     int64 // what the next report repeats from the peer's request
+	roundTripNs int64 // as the peer has measured it
 }
 
 // capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it requests a new report.
@@ -91,7 +94,9 @@ func (sb *spillback) batchRoomAt(l *link, t *template) scheduler.Room {
 func (sb *spillback) requestReport(l *link, t *template) {
 	if p := l.capacity[t]; !p.asked && sb.loop.now() >= p.next {
 		p.asked = true
-		sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: sb.templateNumber(l, t), Asks: true})
+		sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{
+			Template: sb.templateNumber(l, t), Asks: true, AskedNs: sb.loop.now(), RoundTripNs: l.roundTrip.Ns(),
+		})
 	}
 }
 
@@ -112,6 +117,9 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		if t == nil {
 			return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
 		}
+		if o := l.offered[t]; o != nil && m.GetAskedNs() != 0 {
+			o.askedNs, o.roundTripNs = m.GetAskedNs(), m.GetRoundTripNs()
+		}
 		if m.GetRecall() {
 			sb.onRecall(s, t)
 		} else if t.class != nil && t.refused == nil && len(t.routing.targets) == 0 && t.class.AtWorkerLimit(sb.sched) {
@@ -119,6 +127,9 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		}
 		sb.reportCapacity(s, t, true)
 		return nil
+	}
+	if m.GetAskedNs() != 0 {
+		l.roundTrip.Observe(sb.loop.now() - m.GetAskedNs())
 	}
 	for t, number := range l.numbers {
 		p := l.capacity[t]
@@ -187,14 +198,16 @@ func (sb *spillback) capacityFor(o *offeredCapacity, t *template) (total, concur
 	if len(t.routing.targets) > 0 || t.refused != nil { // If the template is refused, the tasks are accepted so that they can fail.
 		return max(o.taken, relayedTasksMax), 0
 	}
+	t.class.SetRoundTrip(o.roundTripNs)
 	open, openable := sb.sched.Concurrency(t.class, sb.loop.now())
 	return o.taken + uint32(sb.sched.Capacity(t.class, sb.loop.now())), min(o.taken, uint32(open)) + uint32(openable)
 }
 
 // report returns a capacity report, and records that it is the last one.
 func (o *offeredCapacity) report(total, concurrent uint32) *mobulav1.Vacancy {
-	o.reported, o.concurrent = total, concurrent
-	return &mobulav1.Vacancy{Template: o.number, Tasks: total, Concurrent: concurrent}
+	m := &mobulav1.Vacancy{Template: o.number, Tasks: total, Concurrent: concurrent, AskedNs: o.askedNs}
+	o.reported, o.concurrent, o.askedNs = total, concurrent, 0
+	return m
 }
 
 // onRemoteTemplate answers a peer's new template with a first capacity report.

@@ -31,6 +31,11 @@ bench-embedding: python ## Embed 5,000 texts from a cold start with Data, Ray Da
 	@echo "==> tests/bench/libraries/embedding.py"
 	@.venv/bin/python tests/bench/libraries/embedding.py $(BENCH_FLAGS)
 
+.PHONY: bench-latency
+bench-latency: python ## Measure how busy a node stays when its tasks come over a slow network. It needs root.
+	@echo "==> tests/bench/latency.py"
+	@PYTHONPATH=clients/python/tests .venv/bin/python tests/bench/latency.py $(BENCH_FLAGS)
+
 .PHONY: bench-libraries
 bench-libraries: python .venv-libraries/built ## Run the benchmark of the libraries beside their peers, which are installed into .venv-ray-libraries.
 	@echo "==> tests/bench/libraries"

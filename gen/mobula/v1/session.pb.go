@@ -2149,6 +2149,10 @@ type Vacancy struct {
 	// From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them itself. `tasks` then
 	// counts only the room on the other nodes.
 	UseOwnBundles bool `protobuf:"varint,9,opt,name=use_own_bundles,json=useOwnBundles,proto3" json:"use_own_bundles,omitempty"`
+	// With `asks`: a reading of the sender's clock. The answer repeats it, so that the sender can measure the round trip.
+	AskedNs int64 `protobuf:"varint,10,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
+	// With `asks`: the round trip that the sender has measured. The receiver also accepts the tasks that it starts within that time.
+	RoundTripNs   int64 `protobuf:"varint,11,opt,name=round_trip_ns,json=roundTripNs,proto3" json:"round_trip_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2244,6 +2248,20 @@ func (x *Vacancy) GetUseOwnBundles() bool {
 		return x.UseOwnBundles
 	}
 	return false
+}
+
+func (x *Vacancy) GetAskedNs() int64 {
+	if x != nil {
+		return x.AskedNs
+	}
+	return 0
+}
+
+func (x *Vacancy) GetRoundTripNs() int64 {
+	if x != nil {
+		return x.RoundTripNs
+	}
+	return 0
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -5592,7 +5610,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xab\x02\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xea\x02\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -5604,7 +5622,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"concurrent\x12\x18\n" +
 	"\aoverdue\x18\a \x01(\bR\aoverdue\x12\x16\n" +
 	"\x06recall\x18\b \x01(\bR\x06recall\x12&\n" +
-	"\x0fuse_own_bundles\x18\t \x01(\bR\ruseOwnBundles\"\xf9\x02\n" +
+	"\x0fuse_own_bundles\x18\t \x01(\bR\ruseOwnBundles\x12\x19\n" +
+	"\basked_ns\x18\n" +
+	" \x01(\x03R\aaskedNs\x12\"\n" +
+	"\rround_trip_ns\x18\v \x01(\x03R\vroundTripNs\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +

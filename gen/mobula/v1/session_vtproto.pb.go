@@ -1177,6 +1177,16 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RoundTripNs != 0 {
+		i = writeVarint(dAtA, i, uint64(m.RoundTripNs))
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.AskedNs != 0 {
+		i = writeVarint(dAtA, i, uint64(m.AskedNs))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.UseOwnBundles {
 		i--
 		if m.UseOwnBundles {
@@ -4335,6 +4345,12 @@ func (m *Vacancy) SizeVT() (n int) {
 	}
 	if m.UseOwnBundles {
 		n += 2
+	}
+	if m.AskedNs != 0 {
+		n += 1 + varintSize(uint64(m.AskedNs))
+	}
+	if m.RoundTripNs != 0 {
+		n += 1 + varintSize(uint64(m.RoundTripNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7845,6 +7861,28 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.UseOwnBundles = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return wrongWireType("AskedNs", wireType)
+			}
+			m.AskedNs = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.AskedNs |= int64(varint)
+				iNdEx = next
+			}
+		case 11:
+			if wireType != 0 {
+				return wrongWireType("RoundTripNs", wireType)
+			}
+			m.RoundTripNs = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.RoundTripNs |= int64(varint)
+				iNdEx = next
+			}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

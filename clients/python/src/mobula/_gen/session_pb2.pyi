@@ -397,7 +397,7 @@ class Credit(_message.Message):
     def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Vacancy(_message.Message):
-    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles")
+    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns")
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ASKS_FIELD_NUMBER: _ClassVar[int]
@@ -407,6 +407,8 @@ class Vacancy(_message.Message):
     OVERDUE_FIELD_NUMBER: _ClassVar[int]
     RECALL_FIELD_NUMBER: _ClassVar[int]
     USE_OWN_BUNDLES_FIELD_NUMBER: _ClassVar[int]
+    ASKED_NS_FIELD_NUMBER: _ClassVar[int]
+    ROUND_TRIP_NS_FIELD_NUMBER: _ClassVar[int]
     template: int
     tasks: int
     asks: bool
@@ -416,7 +418,9 @@ class Vacancy(_message.Message):
     overdue: bool
     recall: bool
     use_own_bundles: bool
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ...) -> None: ...
+    asked_ns: int
+    round_trip_ns: int
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ...) -> None: ...
 
 class Location(_message.Message):
     __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value")
