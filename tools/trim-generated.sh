@@ -3,7 +3,7 @@
 #  - UnmarshalVTUnsafe calls UnmarshalVT, but in the messages that are read in place;
 #  - requests and responses of the control plane, which gRPC decodes by reflection, do that here too;
 #  - errors are made, and unknown fields are kept, by functions that all decoders share;
-#  - varints, strings and bytes are read, written and measured by functions that are not inlined, except in the messages that every task sends;
+#  - tags, varints, strings and bytes are read, written and measured by functions that are not inlined, except in the messages that every task sends;
 #  - MarshalVT and MarshalToVT call functions that all messages share, with the same exception.
 set -euo pipefail
 
@@ -24,6 +24,18 @@ for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
       print "\t\t\tfrom, postIndex, err := readSpan(dAtA, iNdEx)\n\t\t\tif err != nil {\n\t\t\t\treturn err\n\t\t\t}\n\t\t\tiNdEx = from"
       next
     }
+    !perTask && /^\t\tvar wire uint64$/ {
+      while ((getline) > 0 && $0 != "\t\tswitch fieldNum {") continue
+      print "\t\tfieldNum, wireType, next, err := readTag(dAtA, iNdEx)\n\t\tif err != nil {\n\t\t\treturn err\n\t\t}\n\t\tiNdEx, _ = next, wireType"
+    }
+    !perTask && /^\t\t\tm\.[A-Za-z0-9]+ = append\(m\.[A-Za-z0-9]+\[:0\], dAtA/ {
+      print "\t\t\tcopyBytes(&" $1 ", dAtA, iNdEx, postIndex)"
+      getline; getline; getline
+      next
+    }
+    !perTask && /^\t\t\tm\.[A-Za-z0-9]+ = string\(dAtA\[iNdEx:postIndex\]\)$/ { print "\t\t\tcopyString(&" $1 ", dAtA, iNdEx, postIndex)"; next }
+    !perTask && /^\t\t\tm\.[A-Za-z0-9]+ = append\(m\.[A-Za-z0-9]+, &[A-Za-z0-9_]+\{\}\)$/ { print "\t\t\tappendMessage(&" $1 ", " $4; next }
+    !perTask && /^\tif m\.unknownFields != nil \{$/ { getline; getline; getline; print "\ti = writeRaw(dAtA, i, m.unknownFields)"; next }
     !perTask && /^\t+i -= len\(m\.[A-Z]/ {
       tabs = $0; sub(/i -= .*/, "", tabs); field = $3; sub(/^len\(/, "", field); sub(/\)$/, "", field)
       getline; getline
@@ -106,6 +118,34 @@ func readVarint(data []byte, i int) (value uint64, next int, err error) {
 	}
 	return 0, 0, protohelpers.ErrIntOverflow
 }
+
+// readTag returns the parts of the tag at data[i:] and the index after it.
+//
+//go:noinline
+func readTag(data []byte, i int) (field int32, wireType, next int, err error) {
+	tag, next, err := readVarint(data, i)
+	field, wireType = int32(tag>>3), int(tag&7)
+	if err == nil && (field <= 0 || wireType == 4) {
+		err = fmt.Errorf("proto: illegal tag %d (wire type %d)", field, wireType)
+	}
+	return field, wireType, next, err
+}
+
+//go:noinline
+func copyBytes(field *[]byte, data []byte, from, to int) {
+	if *field = append((*field)[:0], data[from:to]...); *field == nil {
+		*field = []byte{}
+	}
+}
+
+//go:noinline
+func copyString(field *string, data []byte, from, to int) { *field = string(data[from:to]) }
+
+//go:noinline
+func appendMessage[M any](field *[]M, m M) { *field = append(*field, m) }
+
+//go:noinline
+func writeRaw(data []byte, end int, v []byte) int { return end - copy(data[end-len(v):], v) }
 
 // readSpan returns the bounds of the length-prefixed bytes at data[i:].
 //

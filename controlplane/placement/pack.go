@@ -134,8 +134,8 @@ func (p *packing) measure(parts []float64) {
 			p.sizes[i] += float64(w.units) * parts[w.column]
 		}
 	}
-	slices.SortStableFunc(p.order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(p.shapes[b].excluded, p.shapes[a].excluded), cmp.Compare(p.sizes[b], p.sizes[a]))
+	smallsort.Func(p.order, func(a, b int) int {
+		return cmp.Or(cmp.Compare(p.shapes[b].excluded, p.shapes[a].excluded), cmp.Compare(p.sizes[b], p.sizes[a]), a-b)
 	})
 }
 
@@ -357,7 +357,7 @@ func (p *packing) even() []int {
 	for i := range p.spots {
 		held[i], turns[i] = p.spots[i].held, i
 	}
-	slices.SortStableFunc(turns, func(a, b int) int { return cmp.Compare(held[a], held[b]) })
+	smallsort.Func(turns, func(a, b int) int { return cmp.Or(held[a]-held[b], a-b) })
 	at, has := make([]int, p.bundles), make([][]share, len(p.spots))
 	for _, s := range p.order {
 		turn := 0 // none before it has room for this shape

@@ -11,6 +11,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // This file defines a stored format, which nodes of different versions share.
@@ -155,7 +156,7 @@ func loadEncoded(k Key, objects []id.Object, fetch Fetch) ([][]byte, error) {
 // Actors yields the id and the template of each actor that has a record, in the order of the ids.
 func (l Loaded) Actors() iter.Seq2[id.Actor, *mobulav1.Template] {
 	return func(yield func(id.Actor, *mobulav1.Template) bool) {
-		for _, oid := range slices.SortedFunc(maps.Keys(l), compareIDs) {
+		for _, oid := range sortedIDs(maps.Keys(l)) {
 			if m := l.template(l[oid]); m.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && !yield(oid.Task(), m) {
 				return
 			}
@@ -176,3 +177,9 @@ func (l Loaded) template(r *mobulav1.Will) *mobulav1.Template {
 }
 
 func compareIDs(a, b id.Object) int { return bytes.Compare(a[:], b[:]) }
+
+func sortedIDs(ids iter.Seq[id.Object]) []id.Object {
+	sorted := slices.Collect(ids)
+	smallsort.Func(sorted, compareIDs)
+	return sorted
+}

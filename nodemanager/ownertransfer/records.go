@@ -3,7 +3,6 @@ package ownertransfer
 import (
 	"fmt"
 	"maps"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -148,7 +147,7 @@ func (rs *Records) Check() error {
 		}
 		refs[r] += references
 	}
-	for _, oid := range slices.SortedFunc(maps.Keys(rs.byID), compareIDs) {
+	for _, oid := range sortedIDs(maps.Keys(rs.byID)) {
 		visit(rs.byID[oid], 0)
 	}
 	bytes := 0

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/smallsort"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
@@ -381,7 +381,7 @@ func (ro *remoteObjects) objectsAt(l *link) []id.Object {
 			ids = append(ids, oid)
 		}
 	}
-	slices.SortFunc(ids, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
+	smallsort.Func(ids, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
 	return ids
 }
 

@@ -36,10 +36,7 @@ func (m *RecordKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Name) > 0 {
 		i = writeSpan(dAtA, i, m.Name)
 		i--
@@ -82,10 +79,7 @@ func (m *Record) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if vtmsg, ok := m.Kind.(interface {
 		MarshalToSizedBufferVT([]byte) (int, error)
 	}); ok {
@@ -271,10 +265,7 @@ func (m *NodeRef) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Epoch != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Epoch))
 		i--
@@ -307,10 +298,7 @@ func (m *Cause) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.ExitStatusUnknown {
 		i--
 		if m.ExitStatusUnknown {
@@ -363,10 +351,7 @@ func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Fractions) > 0 {
 		var pksize2 int
 		for _, num := range m.Fractions {
@@ -420,10 +405,7 @@ func (m *NodeLabel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Value) > 0 {
 		i = writeSpan(dAtA, i, m.Value)
 		i--
@@ -456,10 +438,7 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.DrainReason) > 0 {
 		i = writeSpan(dAtA, i, m.DrainReason)
 		i--
@@ -571,10 +550,7 @@ func (m *JobRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Cause != nil {
 		size, err := m.Cause.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -662,10 +638,7 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Spared != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Spared))
 		i--
@@ -818,10 +791,7 @@ func (m *NameRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Actor != nil {
 		size, err := m.Actor.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -869,10 +839,7 @@ func (m *FunctionRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Schema) > 0 {
 		i = writeSpan(dAtA, i, m.Schema)
 		i--
@@ -925,10 +892,7 @@ func (m *KeyRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Version != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
@@ -971,10 +935,7 @@ func (m *Will) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Needs) > 0 {
 		i = writeSpan(dAtA, i, m.Needs)
 		i--
@@ -1017,10 +978,7 @@ func (m *DetachedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Borrowed) > 0 {
 		i = writeSpan(dAtA, i, m.Borrowed)
 		i--
@@ -1070,10 +1028,7 @@ func (m *DetachedGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.RequestWithSelectors != nil {
 		size, err := m.RequestWithSelectors.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1138,10 +1093,7 @@ func (m *LineageRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Spec) > 0 {
 		i = writeSpan(dAtA, i, m.Spec)
 		i--
@@ -1179,10 +1131,7 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if vtmsg, ok := m.Kind.(interface {
 		MarshalToSizedBufferVT([]byte) (int, error)
 	}); ok {
@@ -1709,10 +1658,7 @@ func (m *RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Labels) > 0 {
 		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Labels[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1789,10 +1735,7 @@ func (m *DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -1830,10 +1773,7 @@ func (m *MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Cause != nil {
 		size, err := m.Cause.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1876,10 +1816,7 @@ func (m *StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Node != nil {
 		size, err := m.Node.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1937,10 +1874,7 @@ func (m *FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Cause != nil {
 		size, err := m.Cause.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1983,10 +1917,7 @@ func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.GetIfExists {
 		i--
 		if m.GetIfExists {
@@ -2074,10 +2005,7 @@ func (m *MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Pid != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
@@ -2130,10 +2058,7 @@ func (m *MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.NoRestart {
 		i--
 		if m.NoRestart {
@@ -2186,10 +2111,7 @@ func (m *EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -2232,10 +2154,7 @@ func (m *PutFunctions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Functions) > 0 {
 		for iNdEx := len(m.Functions) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Functions[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -2270,10 +2189,7 @@ func (m *PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.UseReserve {
 		i--
 		if m.UseReserve {
@@ -2331,10 +2247,7 @@ func (m *DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Version != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
@@ -2372,10 +2285,7 @@ func (m *InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.SpareShutdown {
 		i--
 		if m.SpareShutdown {
@@ -2433,10 +2343,7 @@ func (m *PutLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Records) > 0 {
 		for iNdEx := len(m.Records) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Records[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -2471,10 +2378,7 @@ func (m *DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.TaskIds) > 0 {
 		i = writeSpan(dAtA, i, m.TaskIds)
 		i--
@@ -2502,10 +2406,7 @@ func (m *AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Through != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Through))
 		i--
@@ -2543,10 +2444,7 @@ func (m *StateLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Results != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Results))
 		i--
@@ -2624,10 +2522,7 @@ func (m *SetLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Limits != nil {
 		size, err := m.Limits.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2660,10 +2555,7 @@ func (m *ServerRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Status != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Status))
 		i--
@@ -2706,10 +2598,7 @@ func (m *Layout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Shards) > 0 {
 		for iNdEx := len(m.Shards) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Shards[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -2768,10 +2657,7 @@ func (m *ShardRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Serving {
 		i--
 		if m.Serving {
@@ -2811,10 +2697,7 @@ func (m *SetLayout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Layout != nil {
 		size, err := m.Layout.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2847,10 +2730,7 @@ func (m *Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Adopted {
 		i--
 		if m.Adopted {
@@ -2888,10 +2768,7 @@ func (m *Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Records) > 0 {
 		for iNdEx := len(m.Records) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Records[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -2936,10 +2813,7 @@ func (m *Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Limits != nil {
 		size, err := m.Limits.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2999,10 +2873,7 @@ func (m *CommandResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Spared != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Spared))
 		i--
@@ -3075,10 +2946,7 @@ func (m *Batch) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Commands) > 0 {
 		for iNdEx := len(m.Commands) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Commands[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3123,10 +2991,7 @@ func (m *BatchResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Results) > 0 {
 		for iNdEx := len(m.Results) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Results[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3161,10 +3026,7 @@ func (m *LogEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Batches) > 0 {
 		for iNdEx := len(m.Batches) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Batches[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3209,10 +3071,7 @@ func (m *Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if vtmsg, ok := m.Kind.(interface {
 		MarshalToSizedBufferVT([]byte) (int, error)
 	}); ok {
@@ -3325,10 +3184,7 @@ func (m *DrainEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -3356,10 +3212,7 @@ func (m *EndActorEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -3397,10 +3250,7 @@ func (m *EndJobEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.JobId) > 0 {
 		i = writeSpan(dAtA, i, m.JobId)
 		i--
@@ -3428,10 +3278,7 @@ func (m *ClientRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Results != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Results))
 		i--
@@ -3474,10 +3321,7 @@ func (m *ResultRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Result != nil {
 		size, err := m.Result.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -3520,10 +3364,7 @@ func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.AdoptParts != 0 {
 		i = writeVarint(dAtA, i, uint64(m.AdoptParts))
 		i--
@@ -3611,10 +3452,7 @@ func (m *SnapshotRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if vtmsg, ok := m.Kind.(interface {
 		MarshalToSizedBufferVT([]byte) (int, error)
 	}); ok {
@@ -3800,10 +3638,7 @@ func (m *SnapshotTrailer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Hash) > 0 {
 		i = writeSpan(dAtA, i, m.Hash)
 		i--
@@ -3836,10 +3671,7 @@ func (m *ApplyCommandsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Batch != nil {
 		size, err := m.Batch.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -3872,10 +3704,7 @@ func (m *ApplyCommandsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Result != nil {
 		size, err := m.Result.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -3908,10 +3737,7 @@ func (m *GetRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Keys) > 0 {
 		for iNdEx := len(m.Keys) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Keys[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3951,10 +3777,7 @@ func (m *GetRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Revision != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
@@ -3994,10 +3817,7 @@ func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.KeysOnly {
 		i--
 		if m.KeysOnly {
@@ -4070,10 +3890,7 @@ func (m *ListRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Revision != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
@@ -4118,10 +3935,7 @@ func (m *WatchRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Shard != nil {
 		i = writeVarint(dAtA, i, uint64(*m.Shard))
 		i--
@@ -4174,10 +3988,7 @@ func (m *WatchRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Cut {
 		i--
 		if m.Cut {
@@ -4237,10 +4048,7 @@ func (m *RecordEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Revision != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
@@ -4293,10 +4101,7 @@ func (m *WatchEffectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Node != nil {
 		size, err := m.Node.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -4329,10 +4134,7 @@ func (m *WatchEffectsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Effects) > 0 {
 		for iNdEx := len(m.Effects) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Effects[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -4367,10 +4169,7 @@ func (m *GetShardRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Shard != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Shard))
 		i--
@@ -4408,10 +4207,7 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Records) > 0 {
 		var pksize2 int
 		for _, num := range m.Records {
@@ -4504,10 +4300,7 @@ func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Queued != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Queued))
 		i--
@@ -4557,10 +4350,7 @@ func (m *BeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Servers) > 0 {
 		for iNdEx := len(m.Servers) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Servers[iNdEx])
@@ -4595,10 +4385,7 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Tasks != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Tasks))
 		i--
@@ -4677,10 +4464,7 @@ func (m *FindRoomResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Rooms) > 0 {
 		for iNdEx := len(m.Rooms) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Rooms[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -4715,10 +4499,7 @@ func (m *Room) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Tasks != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Tasks))
 		i--
@@ -4766,10 +4547,7 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Taken) > 0 {
 		for iNdEx := len(m.Taken) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Taken[iNdEx])
@@ -4833,10 +4611,7 @@ func (m *BundleDemand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Labels) > 0 {
 		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Labels[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -4883,10 +4658,7 @@ func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.LabelsApplied {
 		i--
 		if m.LabelsApplied {
@@ -4946,10 +4718,7 @@ func (m *GetLoadsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	return len(dAtA) - i, nil
 }
 
@@ -4972,10 +4741,7 @@ func (m *GetLoadsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Loads) > 0 {
 		for iNdEx := len(m.Loads) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Loads[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -5010,10 +4776,7 @@ func (m *NodeLoad) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.AgeNs != 0 {
 		i = writeVarint(dAtA, i, uint64(m.AgeNs))
 		i--
@@ -5068,10 +4831,7 @@ func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Build) > 0 {
 		i = writeSpan(dAtA, i, m.Build)
 		i--
@@ -5124,10 +4884,7 @@ func (m *JoinResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.NodeId) > 0 {
 		i = writeSpan(dAtA, i, m.NodeId)
 		i--
@@ -5165,10 +4922,7 @@ func (m *RenewRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.SigningRequest) > 0 {
 		i = writeSpan(dAtA, i, m.SigningRequest)
 		i--
@@ -5196,10 +4950,7 @@ func (m *RenewResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Certificate) > 0 {
 		i = writeSpan(dAtA, i, m.Certificate)
 		i--
@@ -7784,21 +7535,11 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("RecordKey")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("RecordKey", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -7820,10 +7561,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Id = append(m.Id[:0], dAtA[iNdEx:postIndex]...)
-			if m.Id == nil {
-				m.Id = []byte{}
-			}
+			copyBytes(&m.Id, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -7834,7 +7572,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -7845,7 +7583,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -7866,21 +7604,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Record")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Record", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8048,21 +7776,11 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("NodeRef")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("NodeRef", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8073,10 +7791,7 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
-			if m.NodeId == nil {
-				m.NodeId = []byte{}
-			}
+			copyBytes(&m.NodeId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -8108,21 +7823,11 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Cause")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Cause", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -8144,7 +7849,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Message = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Message, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -8193,21 +7898,11 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Quantity")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Quantity", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8218,7 +7913,7 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -8302,21 +7997,11 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("NodeLabel")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("NodeLabel", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8327,7 +8012,7 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -8338,7 +8023,7 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -8359,21 +8044,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("NodeRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("NodeRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8411,7 +8086,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -8422,7 +8097,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Hostname = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Hostname, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
@@ -8433,7 +8108,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Build = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Build, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
@@ -8455,7 +8130,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Resources = append(m.Resources, &Quantity{})
+			appendMessage(&m.Resources, &Quantity{})
 			if err := m.Resources[len(m.Resources)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -8469,7 +8144,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Labels = append(m.Labels, &NodeLabel{})
+			appendMessage(&m.Labels, &NodeLabel{})
 			if err := m.Labels[len(m.Labels)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -8532,7 +8207,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.DrainReason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.DrainReason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -8553,21 +8228,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("JobRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("JobRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8578,10 +8243,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -8603,7 +8265,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -8614,7 +8276,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Program = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Program, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -8722,21 +8384,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ActorRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ActorRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8747,10 +8399,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -8761,10 +8410,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -8786,7 +8432,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Class = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Class, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
@@ -8797,7 +8443,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
@@ -8808,7 +8454,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
@@ -8880,10 +8526,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.WorkerId = append(m.WorkerId[:0], dAtA[iNdEx:postIndex]...)
-			if m.WorkerId == nil {
-				m.WorkerId = []byte{}
-			}
+			copyBytes(&m.WorkerId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
@@ -8905,10 +8548,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Spec = append(m.Spec[:0], dAtA[iNdEx:postIndex]...)
-			if m.Spec == nil {
-				m.Spec = []byte{}
-			}
+			copyBytes(&m.Spec, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
@@ -9005,21 +8645,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("NameRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("NameRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9030,7 +8660,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9041,7 +8671,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9052,10 +8682,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -9092,21 +8719,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("FunctionRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("FunctionRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9117,10 +8734,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9131,7 +8745,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -9164,7 +8778,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Signature = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Signature, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
@@ -9175,10 +8789,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Schema = append(m.Schema[:0], dAtA[iNdEx:postIndex]...)
-			if m.Schema == nil {
-				m.Schema = []byte{}
-			}
+			copyBytes(&m.Schema, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9199,21 +8810,11 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("KeyRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("KeyRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9224,7 +8825,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9235,7 +8836,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Key = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Key, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9246,10 +8847,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
@@ -9281,21 +8879,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Will")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Will", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9306,10 +8894,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9320,10 +8905,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Submit = append(m.Submit[:0], dAtA[iNdEx:postIndex]...)
-			if m.Submit == nil {
-				m.Submit = []byte{}
-			}
+			copyBytes(&m.Submit, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9334,10 +8916,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Template = append(m.Template[:0], dAtA[iNdEx:postIndex]...)
-			if m.Template == nil {
-				m.Template = []byte{}
-			}
+			copyBytes(&m.Template, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -9348,10 +8927,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Needs = append(m.Needs[:0], dAtA[iNdEx:postIndex]...)
-			if m.Needs == nil {
-				m.Needs = []byte{}
-			}
+			copyBytes(&m.Needs, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9372,21 +8948,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("DetachedActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("DetachedActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9397,10 +8963,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Hello = append(m.Hello[:0], dAtA[iNdEx:postIndex]...)
-			if m.Hello == nil {
-				m.Hello = []byte{}
-			}
+			copyBytes(&m.Hello, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9411,10 +8974,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Template = append(m.Template[:0], dAtA[iNdEx:postIndex]...)
-			if m.Template == nil {
-				m.Template = []byte{}
-			}
+			copyBytes(&m.Template, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9425,10 +8985,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Submit = append(m.Submit[:0], dAtA[iNdEx:postIndex]...)
-			if m.Submit == nil {
-				m.Submit = []byte{}
-			}
+			copyBytes(&m.Submit, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -9451,10 +9008,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Borrowed = append(m.Borrowed[:0], dAtA[iNdEx:postIndex]...)
-			if m.Borrowed == nil {
-				m.Borrowed = []byte{}
-			}
+			copyBytes(&m.Borrowed, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9475,21 +9029,11 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("DetachedGroup")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("DetachedGroup", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9516,7 +9060,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9581,21 +9125,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("LineageRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("LineageRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9606,10 +9140,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.TaskId = append(m.TaskId[:0], dAtA[iNdEx:postIndex]...)
-			if m.TaskId == nil {
-				m.TaskId = []byte{}
-			}
+			copyBytes(&m.TaskId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9620,10 +9151,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9634,10 +9162,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Spec = append(m.Spec[:0], dAtA[iNdEx:postIndex]...)
-			if m.Spec == nil {
-				m.Spec = []byte{}
-			}
+			copyBytes(&m.Spec, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9658,21 +9183,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Command")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Command", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -10145,21 +9660,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("RegisterNode")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("RegisterNode", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10186,7 +9691,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -10197,7 +9702,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Hostname = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Hostname, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -10208,7 +9713,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Build = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Build, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -10230,7 +9735,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Resources = append(m.Resources, &Quantity{})
+			appendMessage(&m.Resources, &Quantity{})
 			if err := m.Resources[len(m.Resources)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -10244,7 +9749,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Labels = append(m.Labels, &NodeLabel{})
+			appendMessage(&m.Labels, &NodeLabel{})
 			if err := m.Labels[len(m.Labels)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -10268,21 +9773,11 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("DrainNode")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("DrainNode", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10309,7 +9804,7 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -10330,21 +9825,11 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("MarkNodeDead")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("MarkNodeDead", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10397,21 +9882,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("StartJob")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("StartJob", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10422,10 +9897,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -10436,7 +9908,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -10447,7 +9919,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Program = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Program, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
@@ -10506,21 +9978,11 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("FinishJob")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("FinishJob", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10531,10 +9993,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -10582,21 +10041,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("CreateActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("CreateActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10607,10 +10056,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -10621,10 +10067,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -10635,7 +10078,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Class = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Class, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -10646,7 +10089,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
@@ -10657,7 +10100,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
@@ -10707,10 +10150,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Spec = append(m.Spec[:0], dAtA[iNdEx:postIndex]...)
-			if m.Spec == nil {
-				m.Spec = []byte{}
-			}
+			copyBytes(&m.Spec, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
@@ -10743,21 +10183,11 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("MarkActorAlive")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("MarkActorAlive", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10768,10 +10198,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -10809,10 +10236,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.WorkerId = append(m.WorkerId[:0], dAtA[iNdEx:postIndex]...)
-			if m.WorkerId == nil {
-				m.WorkerId = []byte{}
-			}
+			copyBytes(&m.WorkerId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -10844,21 +10268,11 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("MarkActorDead")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("MarkActorDead", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10869,10 +10283,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -10932,21 +10343,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("EndActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("EndActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10957,10 +10358,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -10983,7 +10381,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -11004,21 +10402,11 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("PutFunctions")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("PutFunctions", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11029,7 +10417,7 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Functions = append(m.Functions, &FunctionRecord{})
+			appendMessage(&m.Functions, &FunctionRecord{})
 			if err := m.Functions[len(m.Functions)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -11053,21 +10441,11 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("PutKey")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("PutKey", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11078,7 +10456,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -11089,7 +10467,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Key = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Key, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -11100,10 +10478,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
@@ -11158,21 +10533,11 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("DeleteKey")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("DeleteKey", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11183,7 +10548,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -11194,7 +10559,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Key = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Key, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -11226,21 +10591,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("InheritActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("InheritActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11251,10 +10606,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -11265,10 +10617,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.From = append(m.From[:0], dAtA[iNdEx:postIndex]...)
-			if m.From == nil {
-				m.From = []byte{}
-			}
+			copyBytes(&m.From, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -11295,10 +10644,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -11331,21 +10677,11 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("PutLineage")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("PutLineage", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11356,7 +10692,7 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Records = append(m.Records, &LineageRecord{})
+			appendMessage(&m.Records, &LineageRecord{})
 			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -11380,21 +10716,11 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("DeleteLineage")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("DeleteLineage", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11405,10 +10731,7 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.TaskIds = append(m.TaskIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.TaskIds == nil {
-				m.TaskIds = []byte{}
-			}
+			copyBytes(&m.TaskIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -11429,21 +10752,11 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("AckEffects")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("AckEffects", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11491,21 +10804,11 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("StateLimits")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("StateLimits", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -11647,21 +10950,11 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SetLimits")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SetLimits", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11698,21 +10991,11 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ServerRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ServerRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11723,7 +11006,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Id = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Id, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -11734,7 +11017,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -11745,7 +11028,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
@@ -11777,21 +11060,11 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Layout")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Layout", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -11813,7 +11086,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Servers = append(m.Servers, &ServerRecord{})
+			appendMessage(&m.Servers, &ServerRecord{})
 			if err := m.Servers[len(m.Servers)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -11838,7 +11111,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Shards = append(m.Shards, &ShardRecord{})
+			appendMessage(&m.Shards, &ShardRecord{})
 			if err := m.Shards[len(m.Shards)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -11862,21 +11135,11 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ShardRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ShardRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11920,21 +11183,11 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SetLayout")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SetLayout", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11971,21 +11224,11 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Split")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Split", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12029,21 +11272,11 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Adopt")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Adopt", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12076,7 +11309,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Records = append(m.Records, &SnapshotRecord{})
+			appendMessage(&m.Records, &SnapshotRecord{})
 			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -12100,21 +11333,11 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Mirror")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Mirror", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12136,7 +11359,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Records = append(m.Records, &Record{})
+			appendMessage(&m.Records, &Record{})
 			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -12188,21 +11411,11 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("CommandResult")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("CommandResult", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12224,7 +11437,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Message = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Message, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -12257,10 +11470,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
@@ -12326,21 +11536,11 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Batch")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Batch", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12351,10 +11551,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ClientId = append(m.ClientId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ClientId == nil {
-				m.ClientId = []byte{}
-			}
+			copyBytes(&m.ClientId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -12376,7 +11573,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Commands = append(m.Commands, &Command{})
+			appendMessage(&m.Commands, &Command{})
 			if err := m.Commands[len(m.Commands)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -12400,21 +11597,11 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("BatchResult")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("BatchResult", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12425,7 +11612,7 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Results = append(m.Results, &CommandResult{})
+			appendMessage(&m.Results, &CommandResult{})
 			if err := m.Results[len(m.Results)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -12449,21 +11636,11 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("LogEntry")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("LogEntry", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12496,7 +11673,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Batches = append(m.Batches, &Batch{})
+			appendMessage(&m.Batches, &Batch{})
 			if err := m.Batches[len(m.Batches)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -12520,21 +11697,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Effect")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Effect", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12645,21 +11812,11 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("DrainEffect")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("DrainEffect", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12670,7 +11827,7 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -12691,21 +11848,11 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("EndActorEffect")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("EndActorEffect", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12716,10 +11863,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -12741,7 +11885,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -12762,21 +11906,11 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("EndJobEffect")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("EndJobEffect", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12787,10 +11921,7 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -12811,21 +11942,11 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ClientRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ClientRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12836,10 +11957,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ClientId = append(m.ClientId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ClientId == nil {
-				m.ClientId = []byte{}
-			}
+			copyBytes(&m.ClientId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -12893,21 +12011,11 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ResultRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ResultRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12918,10 +12026,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ClientId = append(m.ClientId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ClientId == nil {
-				m.ClientId = []byte{}
-			}
+			copyBytes(&m.ClientId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -12969,21 +12074,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("StateHeader")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("StateHeader", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -13005,10 +12100,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Slots = append(m.Slots[:0], dAtA[iNdEx:postIndex]...)
-			if m.Slots == nil {
-				m.Slots = []byte{}
-			}
+			copyBytes(&m.Slots, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -13068,10 +12160,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.SweepingJobs = append(m.SweepingJobs[:0], dAtA[iNdEx:postIndex]...)
-			if m.SweepingJobs == nil {
-				m.SweepingJobs = []byte{}
-			}
+			copyBytes(&m.SweepingJobs, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
@@ -13141,21 +12230,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SnapshotRecord")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SnapshotRecord", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -13323,21 +12402,11 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SnapshotTrailer")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SnapshotTrailer", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -13359,10 +12428,7 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Hash = append(m.Hash[:0], dAtA[iNdEx:postIndex]...)
-			if m.Hash == nil {
-				m.Hash = []byte{}
-			}
+			copyBytes(&m.Hash, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -13407,21 +12473,11 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("RecordEvent")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("RecordEvent", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -13520,21 +12576,11 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Room")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Room", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -13561,7 +12607,7 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -13572,7 +12618,7 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Hostname = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Hostname, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
@@ -13607,21 +12653,11 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("BundleDemand")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("BundleDemand", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -13632,7 +12668,7 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Demand = append(m.Demand, &Quantity{})
+			appendMessage(&m.Demand, &Quantity{})
 			if err := m.Demand[len(m.Demand)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -13646,7 +12682,7 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Labels = append(m.Labels, &NodeLabel{})
+			appendMessage(&m.Labels, &NodeLabel{})
 			if err := m.Labels[len(m.Labels)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -13679,21 +12715,11 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("NodeLoad")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("NodeLoad", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -13720,7 +12746,7 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Free = append(m.Free, &Quantity{})
+			appendMessage(&m.Free, &Quantity{})
 			if err := m.Free[len(m.Free)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}

@@ -38,10 +38,7 @@ func (m *FunctionInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Signature) > 0 {
 		i = writeSpan(dAtA, i, m.Signature)
 		i--
@@ -79,10 +76,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.UsesPermits {
 		i--
 		if m.UsesPermits {
@@ -360,10 +354,7 @@ func (m *Limits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.StoreBytes != 0 {
 		i = writeVarint(dAtA, i, uint64(m.StoreBytes))
 		i--
@@ -431,10 +422,7 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.SubmitNames {
 		i--
 		if m.SubmitNames {
@@ -578,10 +566,7 @@ func (m *Refused) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Error != nil {
 		size, err := m.Error.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -614,10 +599,7 @@ func (m *Goodbye) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.ExitStatusUnknown {
 		i--
 		if m.ExitStatusUnknown {
@@ -665,10 +647,7 @@ func (m *CallSite) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Location) > 0 {
 		i = writeSpan(dAtA, i, m.Location)
 		i--
@@ -894,10 +873,7 @@ func (m *Hold) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Pin {
 		i--
 		if m.Pin {
@@ -1025,10 +1001,7 @@ func (m *Cancel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Recursive {
 		i--
 		if m.Recursive {
@@ -1076,10 +1049,7 @@ func (m *KillActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.NoRestart {
 		i--
 		if m.NoRestart {
@@ -1117,10 +1087,7 @@ func (m *Credit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Overflowing {
 		i--
 		if m.Overflowing {
@@ -1173,10 +1140,7 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.RoundTripNs != 0 {
 		i = writeVarint(dAtA, i, uint64(m.RoundTripNs))
 		i--
@@ -1279,10 +1243,7 @@ func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Value) > 0 {
 		i = writeSpan(dAtA, i, m.Value)
 		i--
@@ -1427,10 +1388,7 @@ func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Lines) > 0 {
 		for iNdEx := len(m.Lines) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Lines[iNdEx])
@@ -1475,10 +1433,7 @@ func (m *Query) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if vtmsg, ok := m.Kind.(interface {
 		MarshalToSizedBufferVT([]byte) (int, error)
 	}); ok {
@@ -1809,10 +1764,7 @@ func (m *Reborrow) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Path) > 0 {
 		i = writeSpan(dAtA, i, m.Path)
 		i--
@@ -1845,10 +1797,7 @@ func (m *ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.File) > 0 {
 		i = writeSpan(dAtA, i, m.File)
 		i--
@@ -1886,10 +1835,7 @@ func (m *OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Directory {
 		i--
 		if m.Directory {
@@ -1927,10 +1873,7 @@ func (m *StateCall) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Request) > 0 {
 		i = writeSpan(dAtA, i, m.Request)
 		i--
@@ -1963,10 +1906,7 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Detached {
 		i--
 		if m.Detached {
@@ -2026,10 +1966,7 @@ func (m *Bundle) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.NodeResources) > 0 {
 		for k := range m.NodeResources {
 			v := m.NodeResources[k]
@@ -2105,10 +2042,7 @@ func (m *RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.PlacementGroupId) > 0 {
 		i = writeSpan(dAtA, i, m.PlacementGroupId)
 		i--
@@ -2136,10 +2070,7 @@ func (m *ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Name) > 0 {
 		i = writeSpan(dAtA, i, m.Name)
 		i--
@@ -2172,10 +2103,7 @@ func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -2242,10 +2170,7 @@ func (m *ListNamedActors) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.AllNamespaces {
 		i--
 		if m.AllNamespaces {
@@ -2278,10 +2203,7 @@ func (m *NamedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Namespace) > 0 {
 		i = writeSpan(dAtA, i, m.Namespace)
 		i--
@@ -2314,10 +2236,7 @@ func (m *GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.ActorId) > 0 {
 		i = writeSpan(dAtA, i, m.ActorId)
 		i--
@@ -2355,10 +2274,7 @@ func (m *KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Version != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
@@ -2406,10 +2322,7 @@ func (m *ResourcesQuery) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	return len(dAtA) - i, nil
 }
 
@@ -2432,10 +2345,7 @@ func (m *StartPermit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	return len(dAtA) - i, nil
 }
 
@@ -2458,10 +2368,7 @@ func (m *ExplainTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.ObjectId) > 0 {
 		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
@@ -2489,10 +2396,7 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.ObjectIds) > 0 {
 		i = writeSpan(dAtA, i, m.ObjectIds)
 		i--
@@ -2651,10 +2555,7 @@ func (m *ActorFound) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Template != nil {
 		size, err := m.Template.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2697,10 +2598,7 @@ func (m *KeyValueEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Version != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
@@ -2738,10 +2636,7 @@ func (m *Segment) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.NodeFd != 0 {
 		i = writeVarint(dAtA, i, uint64(m.NodeFd))
 		i--
@@ -2789,10 +2684,7 @@ func (m *GrantRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.ByNode {
 		i--
 		if m.ByNode {
@@ -2855,10 +2747,7 @@ func (m *Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.NodeFd != 0 {
 		i = writeVarint(dAtA, i, uint64(m.NodeFd))
 		i--
@@ -2911,10 +2800,7 @@ func (m *Freed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.GiveBack {
 		i--
 		if m.GiveBack {
@@ -2959,10 +2845,7 @@ func (m *Unpin) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.ObjectIds) > 0 {
 		i = writeSpan(dAtA, i, m.ObjectIds)
 		i--
@@ -2990,10 +2873,7 @@ func (m *SegmentGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Segment != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Segment))
 		i--
@@ -3021,10 +2901,7 @@ func (m *Collect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.HeldBytes != 0 {
 		i = writeVarint(dAtA, i, uint64(m.HeldBytes))
 		i--
@@ -3260,10 +3137,7 @@ func (m *Checkpoint) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Value) > 0 {
 		i = writeSpan(dAtA, i, m.Value)
 		i--
@@ -3392,10 +3266,7 @@ func (m *Yield) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Value) > 0 {
 		i = writeSpan(dAtA, i, m.Value)
 		i--
@@ -3433,10 +3304,7 @@ func (m *Consumed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Handle != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
@@ -3474,10 +3342,7 @@ func (m *Blocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Room {
 		i--
 		if m.Room {
@@ -3557,10 +3422,7 @@ func (m *Awaited) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Need != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Need))
 		i--
@@ -3593,10 +3455,7 @@ func (m *Unblocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Handle != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
@@ -3624,10 +3483,7 @@ func (m *Revoke) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Lane != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Lane))
 		i--
@@ -3655,10 +3511,7 @@ func (m *Revoked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Returned) > 0 {
 		var pksize2 int
 		for _, num := range m.Returned {
@@ -3706,10 +3559,7 @@ func (m *CancelTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -3742,10 +3592,7 @@ func (m *ActorGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Death != nil {
 		size, err := m.Death.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -3788,10 +3635,7 @@ func (m *Exit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -5578,21 +5422,11 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("FunctionInfo")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("FunctionInfo", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -5603,7 +5437,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -5625,7 +5459,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Signature = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Signature, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -5646,21 +5480,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Hello")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Hello", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -5682,7 +5506,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Build = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Build, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -5704,10 +5528,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Secret = append(m.Secret[:0], dAtA[iNdEx:postIndex]...)
-			if m.Secret == nil {
-				m.Secret = []byte{}
-			}
+			copyBytes(&m.Secret, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -5740,7 +5561,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.LanguageVersion = string(dAtA[iNdEx:postIndex])
+			copyString(&m.LanguageVersion, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
@@ -5751,7 +5572,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Program = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Program, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
@@ -5762,7 +5583,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
@@ -5773,7 +5594,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Functions = append(m.Functions, &FunctionInfo{})
+			appendMessage(&m.Functions, &FunctionInfo{})
 			if err := m.Functions[len(m.Functions)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -5821,7 +5642,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.WorkingDir = string(dAtA[iNdEx:postIndex])
+			copyString(&m.WorkingDir, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
@@ -5915,10 +5736,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.WorkerId = append(m.WorkerId[:0], dAtA[iNdEx:postIndex]...)
-			if m.WorkerId == nil {
-				m.WorkerId = []byte{}
-			}
+			copyBytes(&m.WorkerId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 17:
 			if wireType != 0 {
@@ -5977,10 +5795,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 22:
 			if wireType != 2 {
@@ -5991,7 +5806,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 23:
 			if wireType != 0 {
@@ -6014,10 +5829,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ExecutableHash = append(m.ExecutableHash[:0], dAtA[iNdEx:postIndex]...)
-			if m.ExecutableHash == nil {
-				m.ExecutableHash = []byte{}
-			}
+			copyBytes(&m.ExecutableHash, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
@@ -6028,10 +5840,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.DriverNodeId = append(m.DriverNodeId[:0], dAtA[iNdEx:postIndex]...)
-			if m.DriverNodeId == nil {
-				m.DriverNodeId = []byte{}
-			}
+			copyBytes(&m.DriverNodeId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 26:
 			if wireType != 2 {
@@ -6042,7 +5851,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.DriverNodeAddress = string(dAtA[iNdEx:postIndex])
+			copyString(&m.DriverNodeAddress, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 27:
 			if wireType != 0 {
@@ -6077,10 +5886,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.LinkId = append(m.LinkId[:0], dAtA[iNdEx:postIndex]...)
-			if m.LinkId == nil {
-				m.LinkId = []byte{}
-			}
+			copyBytes(&m.LinkId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 40:
 			if wireType != 2 {
@@ -6091,10 +5897,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ClosedLinkIds = append(m.ClosedLinkIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.ClosedLinkIds == nil {
-				m.ClosedLinkIds = []byte{}
-			}
+			copyBytes(&m.ClosedLinkIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 41:
 			if wireType != 0 {
@@ -6127,21 +5930,11 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Limits")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Limits", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -6261,21 +6054,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Welcome")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Welcome", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -6286,10 +6069,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
-			if m.NodeId == nil {
-				m.NodeId = []byte{}
-			}
+			copyBytes(&m.NodeId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -6311,10 +6091,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
-			if m.JobId == nil {
-				m.JobId = []byte{}
-			}
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -6325,10 +6102,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.IdRoot = append(m.IdRoot[:0], dAtA[iNdEx:postIndex]...)
-			if m.IdRoot == nil {
-				m.IdRoot = []byte{}
-			}
+			copyBytes(&m.IdRoot, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
@@ -6339,7 +6113,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Build = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Build, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
@@ -6388,7 +6162,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
@@ -6399,7 +6173,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
@@ -6432,7 +6206,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.NetworkAddress = string(dAtA[iNdEx:postIndex])
+			copyString(&m.NetworkAddress, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
@@ -6443,10 +6217,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ClusterId = append(m.ClusterId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ClusterId == nil {
-				m.ClusterId = []byte{}
-			}
+			copyBytes(&m.ClusterId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
@@ -6515,21 +6286,11 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Refused")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Refused", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -6566,21 +6327,11 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Goodbye")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Goodbye", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -6591,7 +6342,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -6640,21 +6391,11 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("CallSite")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("CallSite", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -6676,7 +6417,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Location = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Location, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -7277,21 +7018,11 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Hold")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Hold", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -7302,10 +7033,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectIds == nil {
-				m.ObjectIds = []byte{}
-			}
+			copyBytes(&m.ObjectIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -7512,21 +7240,11 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Cancel")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Cancel", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -7537,10 +7255,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectId == nil {
-				m.ObjectId = []byte{}
-			}
+			copyBytes(&m.ObjectId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -7585,21 +7300,11 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("KillActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("KillActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -7610,10 +7315,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -7646,21 +7348,11 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Credit")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Credit", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -7737,21 +7429,11 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Vacancy")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Vacancy", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -7902,21 +7584,11 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Location")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Location", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -7938,10 +7610,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectId == nil {
-				m.ObjectId = []byte{}
-			}
+			copyBytes(&m.ObjectId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -7974,10 +7643,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
-			if m.NodeId == nil {
-				m.NodeId = []byte{}
-			}
+			copyBytes(&m.NodeId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
@@ -7988,7 +7654,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Address = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Address, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
@@ -7999,10 +7665,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Avoid = append(m.Avoid[:0], dAtA[iNdEx:postIndex]...)
-			if m.Avoid == nil {
-				m.Avoid = []byte{}
-			}
+			copyBytes(&m.Avoid, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 8:
 			if wireType != 0 {
@@ -8025,10 +7688,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -8237,21 +7897,11 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Notice")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Notice", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -8284,7 +7934,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Source = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Source, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -8316,21 +7966,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Query")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Query", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -8635,21 +8275,11 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Reborrow")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Reborrow", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8660,10 +8290,7 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectIds == nil {
-				m.ObjectIds = []byte{}
-			}
+			copyBytes(&m.ObjectIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -8674,10 +8301,7 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Path = append(m.Path[:0], dAtA[iNdEx:postIndex]...)
-			if m.Path == nil {
-				m.Path = []byte{}
-			}
+			copyBytes(&m.Path, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -8698,21 +8322,11 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ServedModule")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ServedModule", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8723,7 +8337,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Schema = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Schema, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -8734,7 +8348,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Contract = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Contract, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -8745,7 +8359,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.File = string(dAtA[iNdEx:postIndex])
+			copyString(&m.File, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -8766,21 +8380,11 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("OfferCode")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("OfferCode", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8791,7 +8395,7 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Path = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Path, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -8824,21 +8428,11 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("StateCall")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("StateCall", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8849,7 +8443,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Method = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Method, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -8860,10 +8454,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Request = append(m.Request[:0], dAtA[iNdEx:postIndex]...)
-			if m.Request == nil {
-				m.Request = []byte{}
-			}
+			copyBytes(&m.Request, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -8884,21 +8475,11 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("CreatePlacementGroup")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("CreatePlacementGroup", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -8909,10 +8490,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
-			if m.PlacementGroupId == nil {
-				m.PlacementGroupId = []byte{}
-			}
+			copyBytes(&m.PlacementGroupId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -8923,7 +8501,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Bundles = append(m.Bundles, &Bundle{})
+			appendMessage(&m.Bundles, &Bundle{})
 			if err := m.Bundles[len(m.Bundles)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -8948,7 +8526,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -8981,21 +8559,11 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Bundle")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Bundle", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9237,21 +8805,11 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("RemovePlacementGroup")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("RemovePlacementGroup", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9262,10 +8820,7 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
-			if m.PlacementGroupId == nil {
-				m.PlacementGroupId = []byte{}
-			}
+			copyBytes(&m.PlacementGroupId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9286,21 +8841,11 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ListPlacementGroups")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ListPlacementGroups", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9311,10 +8856,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
-			if m.PlacementGroupId == nil {
-				m.PlacementGroupId = []byte{}
-			}
+			copyBytes(&m.PlacementGroupId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9325,7 +8867,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9346,21 +8888,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("PlacementGroupInfo")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("PlacementGroupInfo", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9371,10 +8903,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
-			if m.PlacementGroupId == nil {
-				m.PlacementGroupId = []byte{}
-			}
+			copyBytes(&m.PlacementGroupId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9385,7 +8914,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -9418,7 +8947,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Bundles = append(m.Bundles, &Bundle{})
+			appendMessage(&m.Bundles, &Bundle{})
 			if err := m.Bundles[len(m.Bundles)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -9444,7 +8973,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9465,21 +8994,11 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ListNamedActors")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ListNamedActors", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -9512,21 +9031,11 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("NamedActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("NamedActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9537,7 +9046,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9548,7 +9057,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9569,21 +9078,11 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("GetActor")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("GetActor", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9594,7 +9093,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -9605,7 +9104,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9616,10 +9115,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9640,21 +9136,11 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("KeyValue")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("KeyValue", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -9676,7 +9162,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -9687,7 +9173,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Key = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Key, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -9698,10 +9184,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
@@ -9733,21 +9216,11 @@ func (m *ResourcesQuery) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ResourcesQuery")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ResourcesQuery", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9768,21 +9241,11 @@ func (m *StartPermit) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("StartPermit")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("StartPermit", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9803,21 +9266,11 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ExplainTask")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ExplainTask", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -9828,10 +9281,7 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectId == nil {
-				m.ObjectId = []byte{}
-			}
+			copyBytes(&m.ObjectId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -9852,21 +9302,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Reply")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Reply", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -9920,7 +9360,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Entries = append(m.Entries, &KeyValueEntry{})
+			appendMessage(&m.Entries, &KeyValueEntry{})
 			if err := m.Entries[len(m.Entries)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -10072,7 +9512,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Text = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Text, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
@@ -10083,10 +9523,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.State = append(m.State[:0], dAtA[iNdEx:postIndex]...)
-			if m.State == nil {
-				m.State = []byte{}
-			}
+			copyBytes(&m.State, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
@@ -10097,7 +9534,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.PlacementGroups = append(m.PlacementGroups, &PlacementGroupInfo{})
+			appendMessage(&m.PlacementGroups, &PlacementGroupInfo{})
 			if err := m.PlacementGroups[len(m.PlacementGroups)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -10111,7 +9548,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.NamedActors = append(m.NamedActors, &NamedActor{})
+			appendMessage(&m.NamedActors, &NamedActor{})
 			if err := m.NamedActors[len(m.NamedActors)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -10219,10 +9656,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectIds == nil {
-				m.ObjectIds = []byte{}
-			}
+			copyBytes(&m.ObjectIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -10243,21 +9677,11 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ActorFound")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ActorFound", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10268,10 +9692,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -10282,7 +9703,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Class = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Class, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -10319,21 +9740,11 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("KeyValueEntry")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("KeyValueEntry", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10344,7 +9755,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Key = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Key, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -10355,10 +9766,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -10390,21 +9798,11 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Segment")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Segment", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -10470,21 +9868,11 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("GrantRequest")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("GrantRequest", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -10573,21 +9961,11 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Grant")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Grant", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -10668,21 +10046,11 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Freed")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Freed", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10693,7 +10061,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Blocks = append(m.Blocks, &Block{})
+			appendMessage(&m.Blocks, &Block{})
 			if err := m.Blocks[len(m.Blocks)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -10729,21 +10097,11 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Unpin")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Unpin", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -10754,10 +10112,7 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectIds == nil {
-				m.ObjectIds = []byte{}
-			}
+			copyBytes(&m.ObjectIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -10778,21 +10133,11 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SegmentGone")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SegmentGone", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -10824,21 +10169,11 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Collect")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Collect", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -11575,21 +10910,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Checkpoint")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Checkpoint", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11600,10 +10925,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -11614,10 +10936,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectId == nil {
-				m.ObjectId = []byte{}
-			}
+			copyBytes(&m.ObjectId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -11628,10 +10947,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -11857,21 +11173,11 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Yield")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Yield", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -11904,10 +11210,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
-			if m.Value == nil {
-				m.Value = []byte{}
-			}
+			copyBytes(&m.Value, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -11928,21 +11231,11 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Consumed")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Consumed", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -11953,10 +11246,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectId == nil {
-				m.ObjectId = []byte{}
-			}
+			copyBytes(&m.ObjectId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -11999,21 +11289,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Blocked")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Blocked", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12087,7 +11367,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Awaited = append(m.Awaited, &Awaited{})
+			appendMessage(&m.Awaited, &Awaited{})
 			if err := m.Awaited[len(m.Awaited)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -12139,21 +11419,11 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Awaited")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Awaited", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12164,10 +11434,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectIds == nil {
-				m.ObjectIds = []byte{}
-			}
+			copyBytes(&m.ObjectIds, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -12199,21 +11466,11 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Unblocked")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Unblocked", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12245,21 +11502,11 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Revoke")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Revoke", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12291,21 +11538,11 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Revoked")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Revoked", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12389,21 +11626,11 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("CancelTask")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("CancelTask", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -12425,7 +11652,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
@@ -12446,21 +11673,11 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ActorGone")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ActorGone", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12471,10 +11688,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -12522,21 +11736,11 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Exit")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Exit", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -12547,7 +11751,7 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Reason = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Reason, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)

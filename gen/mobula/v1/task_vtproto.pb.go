@@ -42,10 +42,7 @@ func (m *SchedulingStrategy_NodeAffinity) MarshalToSizedBufferVT(dAtA []byte) (i
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Soft {
 		i--
 		if m.Soft {
@@ -89,10 +86,7 @@ func (m *SchedulingStrategy_PlacementGroup) MarshalToSizedBufferVT(dAtA []byte) 
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.CaptureChildTasks {
 		i--
 		if m.CaptureChildTasks {
@@ -141,10 +135,7 @@ func (m *SchedulingStrategy_NodeLabels) MarshalToSizedBufferVT(dAtA []byte) (int
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Soft) > 0 {
 		for k := range m.Soft {
 			v := m.Soft[k]
@@ -205,10 +196,7 @@ func (m *SchedulingStrategy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if vtmsg, ok := m.Kind.(interface {
 		MarshalToSizedBufferVT([]byte) (int, error)
 	}); ok {
@@ -322,10 +310,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.ObjectStoreMemory != 0 {
 		i = writeVarint(dAtA, i, uint64(m.ObjectStoreMemory))
 		i--
@@ -654,10 +639,7 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Imports) > 0 {
 		for iNdEx := len(m.Imports) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Imports[iNdEx])
@@ -1231,21 +1213,11 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SchedulingStrategy_NodeAffinity")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SchedulingStrategy_NodeAffinity", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -1256,10 +1228,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
-			if m.NodeId == nil {
-				m.NodeId = []byte{}
-			}
+			copyBytes(&m.NodeId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -1292,21 +1261,11 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SchedulingStrategy_PlacementGroup")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SchedulingStrategy_PlacementGroup", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -1317,10 +1276,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
-			if m.PlacementGroupId == nil {
-				m.PlacementGroupId = []byte{}
-			}
+			copyBytes(&m.PlacementGroupId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
@@ -1364,21 +1320,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SchedulingStrategy_NodeLabels")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SchedulingStrategy_NodeLabels", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -1565,21 +1511,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("SchedulingStrategy")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("SchedulingStrategy", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -1676,21 +1612,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Options")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Options", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -1806,7 +1732,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.AcceleratorType = string(dAtA[iNdEx:postIndex])
+			copyString(&m.AcceleratorType, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
@@ -2124,7 +2050,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ConcurrencyGroup = string(dAtA[iNdEx:postIndex])
+			copyString(&m.ConcurrencyGroup, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 22:
 			if wireType != 0 {
@@ -2158,7 +2084,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
@@ -2169,7 +2095,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Namespace = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Namespace, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 26:
 			if wireType != 0 {
@@ -2275,7 +2201,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.RuntimeEnv = string(dAtA[iNdEx:postIndex])
+			copyString(&m.RuntimeEnv, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 29:
 			if wireType != 0 {
@@ -2425,21 +2351,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("Template")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("Template", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -2472,7 +2388,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Name = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Name, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
@@ -2532,7 +2448,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Class = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Class, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
@@ -2543,10 +2459,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Definition = append(m.Definition[:0], dAtA[iNdEx:postIndex]...)
-			if m.Definition == nil {
-				m.Definition = []byte{}
-			}
+			copyBytes(&m.Definition, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
@@ -2569,10 +2482,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Description = append(m.Description[:0], dAtA[iNdEx:postIndex]...)
-			if m.Description == nil {
-				m.Description = []byte{}
-			}
+			copyBytes(&m.Description, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
@@ -2583,7 +2493,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Executable = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Executable, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
@@ -2594,7 +2504,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Contract = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Contract, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {

@@ -47,6 +47,34 @@ func readVarint(data []byte, i int) (value uint64, next int, err error) {
 	return 0, 0, protohelpers.ErrIntOverflow
 }
 
+// readTag returns the parts of the tag at data[i:] and the index after it.
+//
+//go:noinline
+func readTag(data []byte, i int) (field int32, wireType, next int, err error) {
+	tag, next, err := readVarint(data, i)
+	field, wireType = int32(tag>>3), int(tag&7)
+	if err == nil && (field <= 0 || wireType == 4) {
+		err = fmt.Errorf("proto: illegal tag %d (wire type %d)", field, wireType)
+	}
+	return field, wireType, next, err
+}
+
+//go:noinline
+func copyBytes(field *[]byte, data []byte, from, to int) {
+	if *field = append((*field)[:0], data[from:to]...); *field == nil {
+		*field = []byte{}
+	}
+}
+
+//go:noinline
+func copyString(field *string, data []byte, from, to int) { *field = string(data[from:to]) }
+
+//go:noinline
+func appendMessage[M any](field *[]M, m M) { *field = append(*field, m) }
+
+//go:noinline
+func writeRaw(data []byte, end int, v []byte) int { return end - copy(data[end-len(v):], v) }
+
 // readSpan returns the bounds of the length-prefixed bytes at data[i:].
 //
 //go:noinline

@@ -185,10 +185,7 @@ func (m *ErrorLink) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if m.Place != 0 {
 		i = writeVarint(dAtA, i, uint64((uint64(m.Place)<<1)^uint64((m.Place>>63))))
 		i--
@@ -251,10 +248,7 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
+	i = writeRaw(dAtA, i, m.unknownFields)
 	if len(m.Detail) > 0 {
 		i = writeSpan(dAtA, i, m.Detail)
 		i--
@@ -935,21 +929,11 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ErrorLink")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ErrorLink", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
@@ -960,7 +944,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Message = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Message, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
@@ -971,7 +955,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.TypeName = string(dAtA[iNdEx:postIndex])
+			copyString(&m.TypeName, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -982,7 +966,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Registered = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Registered, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
@@ -1020,7 +1004,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.TypePath = string(dAtA[iNdEx:postIndex])
+			copyString(&m.TypePath, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
@@ -1054,21 +1038,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 	iNdEx := 0
 	for iNdEx < l {
 		preIndex := iNdEx
-		var wire uint64
-		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
 			return err
-		} else {
-			wire |= uint64(varint)
-			iNdEx = next
 		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return strayEndGroup("ErrorValue")
-		}
-		if fieldNum <= 0 {
-			return illegalTag("ErrorValue", fieldNum, wire)
-		}
+		iNdEx, _ = next, wireType
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
@@ -1090,7 +1064,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Message = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Message, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
@@ -1112,7 +1086,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Function = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Function, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
@@ -1123,10 +1097,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.TaskId = append(m.TaskId[:0], dAtA[iNdEx:postIndex]...)
-			if m.TaskId == nil {
-				m.TaskId = []byte{}
-			}
+			copyBytes(&m.TaskId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
@@ -1159,7 +1130,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Node = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Node, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
@@ -1170,7 +1141,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Stack = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Stack, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
@@ -1181,7 +1152,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Chain = append(m.Chain, &ErrorLink{})
+			appendMessage(&m.Chain, &ErrorLink{})
 			if err := m.Chain[len(m.Chain)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -1195,7 +1166,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Hint = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Hint, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
@@ -1206,7 +1177,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.CallSite = string(dAtA[iNdEx:postIndex])
+			copyString(&m.CallSite, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
@@ -1244,10 +1215,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ActorId == nil {
-				m.ActorId = []byte{}
-			}
+			copyBytes(&m.ActorId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
@@ -1258,7 +1226,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorClass = string(dAtA[iNdEx:postIndex])
+			copyString(&m.ActorClass, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
@@ -1269,7 +1237,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ActorName = string(dAtA[iNdEx:postIndex])
+			copyString(&m.ActorName, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 18:
 			if wireType != 2 {
@@ -1280,10 +1248,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
-			if m.ObjectId == nil {
-				m.ObjectId = []byte{}
-			}
+			copyBytes(&m.ObjectId, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
@@ -1294,7 +1259,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = from
-			m.Detail = string(dAtA[iNdEx:postIndex])
+			copyString(&m.Detail, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
