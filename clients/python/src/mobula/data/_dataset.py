@@ -175,7 +175,7 @@ class Dataset(Writing):
         if not names or len(order.descending) != len(names):
             raise ValueError(f"sort needs at least one key, and one direction for all or for each; it has {names} and {descending}")
         if not boundaries:
-            return self._derive(ByKey("Sort", [(self._plan, order)], order.sort, splits_keys=True))
+            return self._derive(ByKey("Sort", [(self._plan, order)], order.sort, splits_keys=True, needs_order=True))
         if len(names) > 1:
             raise ValueError("boundaries are for a sort by one key")
         bounds = order.keys(order.sort(tables.table({names[0]: columns.to_arrow(boundaries)})))
@@ -235,7 +235,7 @@ class Dataset(Writing):
         if join_type not in get_args(JoinType):
             raise ValueError(f"join_type must be one of {', '.join(get_args(JoinType))}, not {join_type!r}")
         check_count("num_partitions", num_partitions)
-        left, right = Order(column_names("on", on)), Order(column_names("right_on", right_on or on))
+        left, right = Order(column_names("on", on), by_value=True), Order(column_names("right_on", right_on or on), by_value=True)
         if not left.names or len(left.names) != len(right.names):
             raise ValueError(f"a join needs the same number of keys on both sides, not {left.names} and {right.names}")
         sources = list(zip(_plans("join", self, ds), (left, right), strict=True))

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Generic, TypeVar
 
-from mobula.data._blocks import columns, formats, tables
+from mobula.data._blocks import categories, columns, formats, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.formats import Row
 from mobula.data._blocks.keys import Groups, distinct, normalized
@@ -115,10 +115,18 @@ class _Associative(_OnColumn):
     _FUNCTION: ClassVar[str]
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
-        return [self._reduce(groups, self._values(block), self._FUNCTION)]
+        return [self._extreme(groups, categories.decoded_unless_ordered(tables.column(block, self._on or "")))]
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return self._reduce(groups, states[0], self._FUNCTION)
+        if pa.types.is_dictionary(states[0].type) and not states[0].type.ordered:  # They lost their order when they were joined.
+            raise ValueError(categories.conflict(self._on or ""))
+        return self._extreme(groups, states[0])
+
+    def _extreme(self, groups: Groups, values: Column) -> Column:
+        if not categories.is_ordered(values.type):
+            return self._reduce(groups, values, self._FUNCTION)
+        ranks, labels = categories.ranks(self._on or "", values)
+        return pa.DictionaryArray.from_arrays(columns.whole(self._reduce(groups, ranks, self._FUNCTION)), labels, ordered=True)
 
 
 class Min(_Associative):

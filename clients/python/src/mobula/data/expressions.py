@@ -11,7 +11,7 @@ import reprlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Literal, NoReturn
 
-from mobula.data._blocks import columns, lists, tables
+from mobula.data._blocks import categories, columns, lists, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.keys import normalized
 from mobula.data._blocks.tables import Block
@@ -72,6 +72,15 @@ def _operator(symbol: str, kernel: Kernel, reflected: bool = False) -> Callable[
     def method(self: Expr, other: object) -> Expr:
         left, right = (other, self) if reflected else (self, other)
         return _call(f"({left!r} {symbol} {right!r})", kernel, (left, right))
+
+    return method
+
+
+def _comparison(symbol: str, kernel: str) -> Callable[[Expr, object], Expr]:
+    def method(self: Expr, other: object) -> Expr:
+        text = f"({self!r} {symbol} {other!r})"
+        sides = [Expr(text, side.with_order) if isinstance(side, _Column) else side for side in (self, other)]
+        return _call(text, functools.partial(categories.compare, text, kernel), sides)
 
     return method
 
@@ -179,8 +188,8 @@ class Expr:
     __floordiv__, __rfloordiv__ = _division("//", _floor_divide), _division("//", _floor_divide, True)
     __mod__, __rmod__ = _division("%", _remainder), _division("%", _remainder, True)
     __and__, __or__ = _operator("&", _and), _operator("|", _or)
-    __lt__, __le__ = _operator("<", "less"), _operator("<=", "less_equal")
-    __gt__, __ge__ = _operator(">", "greater"), _operator(">=", "greater_equal")
+    __lt__, __le__ = _comparison("<", "less"), _comparison("<=", "less_equal")
+    __gt__, __ge__ = _comparison(">", "greater"), _comparison(">=", "greater_equal")
     __eq__, __ne__ = _operator("==", "equal"), _operator("!=", "not_equal")  # type: ignore[assignment]
     power = __pow__ = _operator("**", functools.partial(_checked, "power"))
     __invert__, is_null, is_not_null, cast = map(_method, ("invert", "is_null", "is_valid", "cast"))
@@ -240,6 +249,22 @@ class Expr:
     def arr(self) -> _FixedList:
         """Functions of lists of a fixed size."""
         return _FixedList(self)
+
+
+class _Column(Expr):
+    """A column. Functions get its plain values. Comparisons and copies get its ordered categories."""
+
+    def __init__(self, source: str, name: str) -> None:
+        super().__init__(source, lambda block: columns.decoded(tables.column(block, source)), name)
+
+    def with_order(self, block: Block) -> Column:
+        return categories.decoded_unless_ordered(tables.column(block, self._text))
+
+    def _columns(self, name: str, block: Block) -> dict[str, Column]:
+        return {name: self.with_order(block)}
+
+    def alias(self, name: str) -> Expr:
+        return _Column(self._text, name)
 
 
 class _Unnested(Expr):
@@ -338,7 +363,7 @@ class _Struct(_Namespace):
 
 def col(name: str) -> Expr:
     """The values of a column."""
-    return Expr(name, lambda block: columns.decoded(tables.column(block, name)))
+    return _Column(name, name)
 
 
 def lit(value: object) -> Expr:

@@ -1,5 +1,7 @@
 """A function returns other columns or types for some rows. What the program gets does not depend on how the rows are cut into blocks."""
 
+from datetime import date, datetime
+
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -73,3 +75,34 @@ def test_csv_files_with_different_headers_are_reported(tmp_path, caplog):
     returned(ROWS, 4).write_csv(tmp_path)
     assert "have different headers" in caplog.text
     assert data.read_csv(tmp_path).select_columns("n").take_all() == UNIFIED.select(["n"]).to_pylist()
+
+
+@pytest.mark.parametrize(
+    ("odd", "usual"), [({"code": 404}, {"code": "late"}), (1, "a"), (2**60 + 1, 0.5), (b"a", "a"), (date(2020, 1, 1), datetime(2020, 1, 1, 5))]
+)
+def test_a_value_of_another_type_is_kept_wherever_its_row_is(odd, usual):
+    for at in 0, 1, 17:
+        rows = [{"v": odd if row == at else usual} for row in range(18)]
+        assert returned(rows, 1).take_all() == rows
+
+
+@each_cut
+def test_matrices_within_dicts_and_lists_are_written_as_nested_lists(blocks, tmp_path):
+    boxes = [np.arange(4 * count, dtype="float32").reshape(count, 4) for count in (0, 2, 1)]
+    returned([*({"found": {"boxes": each}, "all": [each]} for each in boxes), {"found": None}], blocks).write_parquet(tmp_path)
+    written = pq.read_table(tmp_path)
+    assert written.to_pylist() == [*({"found": {"boxes": each.tolist()}, "all": [each.tolist()]} for each in boxes), {"found": None, "all": None}]
+    assert written["found"].type == pa.struct({"boxes": pa.list_(pa.list_(pa.float32()))})
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_table_with_one_column_stands_for_its_values(count):
+    rows = data.range(count, override_num_blocks=1)
+    for dataset in (
+        rows.add_column("copy", lambda frame: frame[["id"]]),
+        rows.add_column("copy", lambda table: table, batch_format="pyarrow"),
+        rows.map_batches(lambda frame: {"id": frame, "copy": frame}, batch_format="pandas"),
+    ):
+        assert dataset.take_all() == [{"id": at, "copy": at} for at in range(count)]
+    with pytest.raises(ValueError, match="with 2 columns cannot be one column"):
+        rows.add_column("copy", lambda frame: frame.assign(other=1)).take_all()

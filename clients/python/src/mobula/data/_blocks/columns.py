@@ -6,12 +6,13 @@ import contextlib
 import math
 import pickle
 from collections.abc import Sequence
+from datetime import datetime
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from mobula import _cloudpickle
 from mobula.data._blocks import missing
-from mobula.data._lazy import is_instance, np, pa, pc
+from mobula.data._lazy import is_frame, is_instance, np, pa, pc
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -47,8 +48,18 @@ def to_lists(values: Any) -> Column:
     return to_arrow(values)
 
 
+def only_column(values: Any) -> Any:
+    """Returns the column of a DataFrame or a table, and any other values as they are. Iterating over a table does not give its rows."""
+    if not is_frame(values) and not isinstance(values, pa.Table | pa.RecordBatch):
+        return values
+    if values.shape[1] != 1:
+        raise ValueError(f"a {type(values).__name__} with {values.shape[1]} columns cannot be one column: select a column, or convert it to an array")
+    return values.iloc[:, 0] if is_frame(values) else values.column(0)
+
+
 def to_arrow(values: Any) -> Column:
     """Returns a column with one row for each of the values. What Arrow has no type for is pickled."""
+    values = only_column(values)
     if isinstance(values, pa.Array | pa.ChunkedArray):
         return values
     if is_instance(values, "pandas", "Series") and values.dtype == object:
@@ -97,9 +108,42 @@ def _from_objects(values: list[Any], nan_is_null: bool = False) -> Column:
         if all(value is None or (isinstance(value, np.ndarray) and value.dtype.kind in "biuf") for value in values):
             return _from_arrays(values)
     try:
-        return _inferred(values, nan_is_null)
+        column = _inferred(values, nan_is_null)
     except (pa.ArrowException, OverflowError, TypeError, ValueError):
         return pickled(values)
+    return pickled(values) if _is_coerced(column, values) else column
+
+
+def _is_coerced(column: Column, values: list[Any]) -> bool:
+    """Reports whether Arrow has changed values to fit the type of others: a number to a time, a time to a date, or a text to bytes."""
+    kind = column.type
+    if not pa.types.is_temporal(kind) and not pa.types.is_binary(kind):
+        return False
+    foreign = (str, int, datetime) if pa.types.is_date(kind) else (str, int)
+    if not any(issubclass(each, foreign) for each in set(map(type, values))):
+        return False
+    return any(isinstance(value, foreign) and value == value for value in values)  # NaT is a datetime, and is not equal to itself
+
+
+def unpickled(column: Column) -> Column:
+    """Returns a column of Python objects with a type of Arrow, if it has one once the arrays within dicts and lists are nested lists."""
+    values = to_list(column)
+    for keeps_dtype in True, False:
+        converted = to_arrow([_with_lists(value, keeps_dtype) for value in values])
+        if special(converted.type) != OBJECT:
+            return converted
+    return column
+
+
+def _with_lists(value: Any, keeps_dtype: bool) -> Any:
+    value = _untorch(value)
+    if isinstance(value, np.ndarray):
+        if keeps_dtype and value.ndim == 1 and value.dtype != object:
+            return value
+        value = list(value) if keeps_dtype and value.ndim else value.tolist()
+    if isinstance(value, dict):
+        return {key: _with_lists(item, keeps_dtype) for key, item in value.items()}
+    return [_with_lists(item, keeps_dtype) for item in value] if isinstance(value, list | tuple) else value
 
 
 def _inferred(values: Any, nan_is_null: bool) -> Column:

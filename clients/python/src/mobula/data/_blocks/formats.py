@@ -47,6 +47,9 @@ def _for_pandas(column: Column, marks: bool) -> Any:
     kind = column.type
     if columns.special(kind):
         return columns.object_array(columns.to_list(column))
+    if pa.types.is_dictionary(kind) and getattr(kind.value_type, "extension_name", "").startswith("pandas."):  # such as the intervals of cut
+        array = columns.whole(column)
+        return pd.Categorical.from_codes(columns.to_numpy(array.indices.fill_null(-1), writable=True), array.dictionary.to_pandas(), kind.ordered)
     if pa.types.is_integer(kind) and column.null_count and not columns.fits_floats(column):
         return pd.arrays.IntegerArray(columns.to_numpy(column.fill_null(0), writable=True), columns.to_numpy(column.is_null(), writable=True))
     if pa.types.is_floating(kind) and marks:
@@ -66,7 +69,7 @@ def _inferred(name: str, values: Any) -> Column:
 def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) -> Block:
     """Returns the block of a batch in any format; ``convert`` makes a column of a name and values. Raises ValueError for what is no batch."""
     if isinstance(batch, pa.Table):
-        return batch
+        return tables.with_aligned_categories(batch)
     if isinstance(batch, pa.RecordBatch):
         return pa.Table.from_batches([batch])
     if not isinstance(batch, Mapping) and not is_frame(batch):
@@ -77,7 +80,7 @@ def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) 
             raise ValueError(f"column {name!r} of a batch must be a list or an array with a value for each row, not {type(values).__name__}")
         if str(name) in named:
             raise ValueError(f"a batch has two columns named {name!r}")
-        named[str(name)] = convert(str(name), values)
+        named[str(name)] = convert(str(name), columns.only_column(values))
     lengths = {name: len(values) for name, values in named.items()}
     if len(set(lengths.values())) > 1:
         raise ValueError(f"the columns of a batch must have the same length, not {lengths}")

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from mobula.data._blocks import columns, reduction, sorting, tables
+from mobula.data._blocks import categories, columns, reduction, sorting, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
@@ -19,14 +19,23 @@ _HASHED_KEYS_MAX = 100_000
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """Columns to order rows by. NaN and then null come last, in either direction."""
+    """Columns to order rows by. NaN and then null come last, in either direction.
+
+    Ordered categories are compared by their positions, so the keys of two blocks compare only if the blocks have the same categories.
+    ``by_value`` compares their values instead.
+    """
 
     names: Sequence[str]
     descending: Sequence[bool] = ()
+    by_value: bool = False
 
     def keys(self, block: Block) -> Block:
         """Returns the key columns, named by their places, so that those of two datasets compare."""
-        return tables.table({f"key {at + 1}": self._key(name, _plain(tables.column(block, name))) for at, name in enumerate(self.names)})
+        return tables.table({f"key {at + 1}": self._key(name, _plain(self._values(block, name))) for at, name in enumerate(self.names)})
+
+    def _values(self, block: Block, name: str) -> Column:
+        values = tables.column(block, name)
+        return values if self.by_value else categories.sort_key(name, values)
 
     def _key(self, name: str, values: Column) -> Column:
         if _is_composite(values.type):
@@ -135,7 +144,7 @@ class Groups:
 
     def keys(self) -> dict[str, Column]:
         """Returns the key columns, with one row for each group."""
-        return {name: columns.take(columns.decoded(self._block.column(name)), self._firsts) for name in self._names}
+        return {name: columns.take(categories.decoded_unless_ordered(self._block.column(name)), self._firsts) for name in self._names}
 
     def sizes(self) -> Column:
         """Returns how many rows each group has."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from mobula.data._blocks import columns, tables
+from mobula.data._blocks import categories, columns, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._lazy import np, pa, pc
 
@@ -37,7 +37,9 @@ def sort(values: Column, order: str, null_placement: str) -> Column:
     lists = _checked(values)
     lengths, elements = _lengths(lists), lists.flatten()
     is_null = elements.is_null() if null_placement == "at_end" else elements.is_valid()
-    keys = tables.table({"row": pa.array(np.repeat(np.arange(len(lists)), lengths)), "null": is_null, "element": columns.decoded(elements)})
+    keys = tables.table(
+        {"row": pa.array(np.repeat(np.arange(len(lists)), lengths)), "null": is_null, "element": categories.sort_key("element", elements)}
+    )
     ranks = pc.sort_indices(keys, sort_keys=[("row", "ascending"), ("null", "ascending"), ("element", order)])
     return _like(lists, lengths, elements.take(ranks)).cast(lists.type)
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from mobula import _cloudpickle
-from mobula.data._blocks import columns, formats, missing, tables
+from mobula.data._blocks import columns, formats, missing, pandas_metadata, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.formats import Batch, BatchFormat
 from mobula.data._blocks.tables import Block
@@ -25,6 +25,7 @@ class RoundTrip:
 
     def __init__(self, block: Block, batch_format: BatchFormat, *, writable: bool = True) -> None:
         self._originals = dict(zip(block.column_names, block.columns, strict=True))
+        self._schema = block.schema
         self._format: BatchFormat = batch_format
         self.batch = formats.to_batch(block, batch_format, writable=writable, marks=True)
         self._given = {id(values): (name, values) for name, values in self.batch.items()} if isinstance(self.batch, dict) else {}
@@ -33,7 +34,7 @@ class RoundTrip:
     def result(self, batch: Batch) -> Block:
         """Returns the block of a batch that the function has returned. The function may then reuse the batch's memory."""
         if isinstance(batch, pa.Table | pa.RecordBatch):
-            block = formats.from_batch(batch)
+            block = pandas_metadata.updated(formats.from_batch(batch), self._schema)
             given = {_address(values) for values in self._originals.values()}
             own = [each if _address(each) in given else columns.copied(each) for each in block.columns]
             is_marked = self._has_marks and isinstance(self.batch, dict)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, TypeAlias
 
-from mobula.data._blocks import columns, unify
+from mobula.data._blocks import categories, columns, pandas_metadata, unify
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._lazy import pa
 
@@ -61,16 +61,24 @@ def with_column(block: Block, name: str, values: Column) -> Block:
     if len(values) != len(block):
         raise ValueError(f"column {name!r} has {len(values)} values for {len(block)} rows")
     if name in block.column_names:
-        return block.set_column(block.column_names.index(name), name, values)
-    return block.append_column(name, values)
+        return pandas_metadata.updated(block.set_column(block.column_names.index(name), name, values), block.schema)
+    return pandas_metadata.without(block.append_column(name, values), [name])
 
 
-def concat(blocks: Sequence[Block]) -> Block:
+def with_aligned_categories(block: Block) -> Block:
+    """Returns a block in which all chunks of a column have the same ordered categories."""
+    for name, values in zip(block.column_names, block.columns, strict=True):
+        if values.num_chunks > 1 and categories.is_ordered(values.type):
+            block = with_column(block, name, categories.aligned(name, [values])[0])
+    return block
+
+
+def concat(blocks: Sequence[Block], *, mixed: bool = False) -> Block:
     """Returns the rows of all blocks. A column that some lack is null there, and one of several types gets the widest."""
     blocks = [block for block in blocks if len(block)] or blocks[:1]
     if len(blocks) <= 1:
         return blocks[0] if blocks else table({})
-    return pa.concat_tables(unify.unified(blocks))
+    return pa.concat_tables(unify.unified(blocks, mixed=mixed))
 
 
 def detached(block: Block) -> Block:
@@ -155,5 +163,9 @@ def by_bytes(blocks: Iterable[Block], size: int) -> Iterator[Block]:
 
 
 def compact(blocks: list[Block]) -> Block:
-    """Joins blocks; by a copy if they are many, since every chunk is pickled by itself."""
-    return concat(blocks).combine_chunks() if len(blocks) > 4 else concat(blocks)
+    """Joins blocks; by a copy if they are many, since every chunk is pickled by itself.
+
+    The program has not asked for this join, so conflicting types must not make it fail.
+    """
+    joined = concat(blocks, mixed=True)
+    return joined.combine_chunks() if len(blocks) > 4 else joined

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial, reduce
 from typing import NamedTuple
 
-from mobula.data._blocks import columns
+from mobula.data._blocks import categories, columns
 from mobula.data._blocks.columns import Column
 from mobula.data._lazy import pa
 
@@ -54,6 +54,8 @@ def _common_type(first: pa.DataType, second: pa.DataType) -> pa.DataType:
         return first
     if pa.types.is_null(first):
         return second
+    if categories.is_ordered(first) and categories.is_ordered(second):
+        return pa.dictionary(pa.int32(), _common_type(first.value_type, second.value_type), ordered=True)
     kinds = [_plain(first), _plain(second)]
     if all(pa.types.is_timestamp(kind) and kind.tz for kind in kinds) and kinds[0].tz != kinds[1].tz:
         kinds = [pa.timestamp(kind.unit, "UTC") for kind in kinds]
@@ -139,17 +141,30 @@ def convert(name: str, values: Column, kind: pa.DataType) -> Column:
         raise ValueError(f"column {name!r} is {values.type} in some rows, and cannot be converted to {kind}: {error}") from None
 
 
-def unified(blocks: Sequence[pa.Table]) -> list[pa.Table]:
-    """Returns the blocks with one schema. It sees the values, so it also joins tensors of several shapes and Python objects."""
-    if all(block.schema == blocks[0].schema for block in blocks) and not (blocks and any(map(_has_short_codes, blocks[0].schema.types))):
+def unified(blocks: Sequence[pa.Table], *, mixed: bool = False) -> list[pa.Table]:
+    """Returns the blocks with one schema. It sees the values, so it also joins tensors of several shapes and Python objects.
+
+    With ``mixed``, a column whose types conflict becomes a column of Python objects, and is no error.
+    """
+    if all(block.schema == blocks[0].schema for block in blocks) and not (
+        blocks and any(_has_short_codes(kind) or categories.is_ordered(kind) for kind in blocks[0].schema.types)
+    ):
         return list(blocks)
     present = [set(block.column_names) for block in blocks]
     names = list(dict.fromkeys(name for block in blocks for name in block.column_names))
+    join = _widened_or_pickled if mixed else _widened
     pieces = [
-        _widened(name, [block.column(name) if name in has else pa.nulls(len(block)) for block, has in zip(blocks, present, strict=True)])
+        join(name, [block.column(name) if name in has else pa.nulls(len(block)) for block, has in zip(blocks, present, strict=True)])
         for name in names
     ]
     return [pa.Table.from_arrays([column[at] for column in pieces], names=names) for at in range(len(blocks))]
+
+
+def _widened_or_pickled(name: str, pieces: list[Column]) -> list[Column]:
+    try:
+        return _widened(name, pieces)
+    except ValueError:
+        return [columns.pickled(columns.to_list(piece)) for piece in pieces]
 
 
 def _widened(name: str, pieces: list[Column]) -> list[Column]:
@@ -169,7 +184,8 @@ def _widened(name: str, pieces: list[Column]) -> list[Column]:
         kind = reduce(partial(common_type, name), (piece.type for piece in pieces))
     if _has_short_codes(kind) and filled and _category_count(filled) >= 2 ** (kind.index_type.bit_width - 1):
         kind = pa.dictionary(pa.int32(), kind.value_type, kind.ordered)
-    return [convert(name, piece, kind) for piece in pieces]
+    pieces = [convert(name, piece, kind) for piece in pieces]
+    return categories.aligned(name, pieces) if categories.is_ordered(kind) else pieces
 
 
 def _without_guesses(values: Column) -> Column:

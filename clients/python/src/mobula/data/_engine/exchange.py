@@ -22,6 +22,7 @@ from mobula.data._blocks import columns, tables
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.keys import Order
 from mobula.data._blocks.tables import Block
+from mobula.data._engine import category_keys
 from mobula.data._engine.parts import Part, Slicer, Work, common_schema, count_rows, gather, with_one_schema
 from mobula.data._engine.plan import Node, Producer, loading
 from mobula.data._engine.position import Layout, checksum
@@ -181,6 +182,7 @@ class ByKey(Producer):
         exact: there are just that many, and each gives one block.
         bounds: the keys at which partitions begin, in place of sampled ones.
         splits_keys: rows with the same keys may go to consecutive partitions, in their order. Then a frequent key makes no large partition.
+        needs_order: ordered categories that conflict are an error. Otherwise they are compared by their values.
         has_states: each row stands for the rows of a group, so equal keys do not show that a reconstructed block has the same rows.
     """
 
@@ -194,11 +196,12 @@ class ByKey(Producer):
         exact: bool = False,
         bounds: Block | None = None,
         splits_keys: bool = False,
+        needs_order: bool = False,
         has_states: bool = False,
     ) -> None:
         self.name, self.inputs, self._orders = name, [node for node, _ in sources], [order for _, order in sources]
         self._combine, self._partitions, self._exact, self._bounds = combine, partitions, exact, bounds
-        self._splits_keys = splits_keys
+        self._splits_keys, self._needs_order = splits_keys, needs_order
         self._deciding: list[Deciding] = [_all_columns if has_states else order.keys for order in self._orders]
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
@@ -206,6 +209,11 @@ class ByKey(Producer):
 
     def work(self, run: Run) -> Iterator[Work]:
         exchange = Exchange(run, self, self._deciding)
+        for name in () if self._orders[0].by_value else self._orders[0].names:
+            if category_keys.has_ordered(exchange.sides[0], name):
+                if self._bounds is not None:
+                    raise ValueError(f"column {name!r} has ordered categories, for which a sort takes no boundaries")
+                exchange.sides[0] = deque(category_keys.with_one_order(run, exchange.sides[0], name, needs_order=self._needs_order))
         count = self._partitions or 2 * run.widest
         if not self._exact:
             count = exchange.partitions(count) if self._orders[0].names else 1

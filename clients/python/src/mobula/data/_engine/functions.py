@@ -192,6 +192,6 @@ def add_column(function: Function, name: str, batch_format: BatchFormat, blocks:
     for block in filter(len, blocks):
         trip = RoundTrip(block, batch_format)
         (values,) = function.results([trip.batch])
-        if values is None or np.isscalar(values):
+        if values is None or np.isscalar(values) or isinstance(values, date | time | timedelta):
             values = [values] * len(block)
         yield tables.with_column(block, name, trip.result({name: values}).column(0))

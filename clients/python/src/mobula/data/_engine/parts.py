@@ -9,7 +9,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import mobula
-from mobula.data._blocks import tables, unify
+from mobula.data._blocks import categories, tables, unify
+from mobula.data._blocks.columns import Column
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.position import Layout, Origin
 from mobula.data._errors import RecomputationError
@@ -33,6 +34,7 @@ class Part:
         stored_rows: how many rows a reconstructed block must have, once the run relies on that number.
         is_converted: the block is stored with another schema, and gets ``schema`` when it is loaded.
         null_columns: those without values, whose types do not count when schemas are unified.
+        category_lists: the names of ordered columns, each with the categories that it gets when the block is loaded.
     """
 
     ref: mobula.ObjectRef[Any]
@@ -45,6 +47,7 @@ class Part:
     stored_rows: int | None = None
     is_converted: bool = False
     null_columns: tuple[str, ...] = ()
+    category_lists: tuple[tuple[str, Column], ...] = ()
 
     @classmethod
     def put(cls, block: Block) -> Part:
@@ -78,7 +81,11 @@ class Part:
                 )
         if self.start is not None:
             block = block.slice(self.start, self.rows)
-        return unify.conform(block, self.schema) if self.is_converted else block
+        if self.is_converted:
+            block = unify.conform(block, self.schema)
+        for name, values in self.category_lists:
+            block = tables.with_column(block, name, categories.recoded(block[name], values))
+        return block
 
     def with_schema(self, schema: pa.Schema) -> Part:
         """Returns the same rows with a schema that holds them."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from itertools import count
 
-from mobula.data._blocks import unify
+from mobula.data._blocks import tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import DEFAULT, Compute
 from mobula.data._engine.parts import Part, Slicer, Work, common_schema, count_rows, gather, gathered, with_one_schema
@@ -232,7 +232,7 @@ def _zip(left: Part, right: Sequence[Part]) -> Iterator[Block]:
     block, other = left.load(), gather(right)
     for name, values in zip(other.column_names, other.columns, strict=True):
         candidates = (f"{name}_{n}" if n else name for n in count())
-        block = block.append_column(next(each for each in candidates if each not in block.column_names), values)
+        block = tables.with_column(block, next(each for each in candidates if each not in block.column_names), values)
     yield block
 
 

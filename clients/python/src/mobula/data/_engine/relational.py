@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Literal, TypeAlias
 
-from mobula.data._blocks import columns, tables
+from mobula.data._blocks import categories, columns, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.keys import AnyOrder, Groups, Order, distinct
 from mobula.data._blocks.matching import Matches, candidates
@@ -41,7 +41,7 @@ def distinct_values(source: Node, name: str) -> Node:
 
 
 def _distinct(name: str, block: Block) -> Block:
-    return tables.table({name: distinct(columns.decoded(tables.column(block, name)))})
+    return tables.table({name: distinct(categories.decoded_unless_ordered(tables.column(block, name)))})
 
 
 def _sorted_distinct(name: str, block: Block) -> Block:

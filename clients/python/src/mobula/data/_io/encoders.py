@@ -36,6 +36,14 @@ def parquet(options: Mapping[str, Any], stream: pa.NativeFile, first: Block) -> 
         yield lambda block: writer.write_table(block, options.get("row_group_size"))
 
 
+def without_pickles(block: Block) -> Block:
+    """Gives the columns of Python objects a type of Arrow where that is possible."""
+    for field in block.schema:
+        if columns.special(field.type) == columns.OBJECT:
+            block = tables.with_column(block, field.name, columns.unpickled(block[field.name]))
+    return block
+
+
 def parquet_blocks(file: pa.NativeFile) -> Iterator[Block]:
     """Reads back Parquet, one row group at a time."""
     import pyarrow.parquet as pq

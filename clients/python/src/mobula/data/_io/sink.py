@@ -26,7 +26,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.task import TaskContext
-from mobula.data._io.encoders import Append, Decoder, Encoder, with_schema
+from mobula.data._io.encoders import Append, Decoder, Encoder, with_schema, without_pickles
 from mobula.data._io.paths import COMPRESSIONS, NULL_FOLDER, Path, files_below, resolve
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
@@ -138,6 +138,10 @@ class FileSink(Datasink[list[str]]):
     @property
     def min_rows_per_write(self) -> int | None:
         return self._rows_min
+
+    def storable(self, block: Block) -> Block:
+        """Returns a block with the types that its file will have. Only formats with a decoder store types."""
+        return block if self._decoder is None else without_pickles(block)
 
     def begin(self) -> bool:
         """Begins a write, unless the mode forbids it; reports whether it has."""
