@@ -124,6 +124,14 @@ type Config struct {
 	Servers []string `json:",omitempty"`
 	// JoinTimeout is how long the node keeps trying to join while no server can admit it. With 0 it tries once.
 	JoinTimeout time.Duration `json:",omitzero"`
+	// Rejoining says that this process ran the node's previous epoch. The node then also waits while a server still counts that epoch as running.
+	Rejoining bool `json:"-"`
+	// Waiting is called with the reason each time an attempt to join has failed and will be repeated. If it returns an error, the node gives
+	// up. It may be nil.
+	Waiting func(error) error `json:"-"`
+	// Lease is how long a server, and the nodes that it admits, keep their work during an outage. 0 means MOBULA_LEASE, or else the lease that the
+	// server had before or learns when it joins, or else 30 seconds.
+	Lease time.Duration `json:",omitzero"`
 	// CertificateLifetime is how long the certificates that a server issues are valid. They are renewed before they expire. 0 means one
 	// day.
 	CertificateLifetime time.Duration

@@ -50,7 +50,7 @@ type Config struct {
 	DiskTimeout time.Duration
 	// MaxStreams bounds the watches that are open at a time. 0 is service.DefaultMaxStreams.
 	MaxStreams int
-	// Lease is how long a node may miss heartbeats before it is marked dead. 0 means forever, for a standalone node.
+	// Lease is how long a node may miss heartbeats before it is marked dead, unless its record has a lease. 0 means forever, for a standalone node.
 	Lease time.Duration
 }
 

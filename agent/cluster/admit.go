@@ -44,16 +44,18 @@ func (s *server) Join(ctx context.Context, r *mobulav1.JoinRequest) (*mobulav1.J
 
 // admit rejects a node that is already running, or whose epoch was used before. In both cases its directory is a copy.
 func (s *server) admit(ctx context.Context, node id.Node, epoch uint64) error {
-	runs := node == s.cluster.id || s.staysConnected(ctx, node)
+	connected := node != s.cluster.id && s.staysConnected(ctx, node)
 	last, err := s.nodeRecord(ctx, node, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE)
 	const advice = `was its directory copied? Remove the file "node" from the copy to give it a new id`
 	switch {
 	case err != nil:
 		return err
-	case runs || isAlive(last) && s.cluster.runsAt(ctx, node, last.GetAddress()): // The node may be connected to another server.
+	case node == s.cluster.id || connected && last == nil || isAlive(last) && s.cluster.runsAt(ctx, node, last.GetAddress()): // The node may be connected to another server.
 		return status.Errorf(codes.AlreadyExists, "node %v is already running on %s, as process %d: %s", node, last.GetHostname(), last.GetPid(), advice)
 	case last != nil && last.GetRef().GetEpoch() >= epoch:
 		return status.Errorf(codes.AlreadyExists, "node %v has already used epoch %d, on %s: %s", node, epoch, last.GetHostname(), advice)
+	case connected && isAlive(last): // The node is paused, or its machine has restarted and the connection has yet to time out.
+		return status.Errorf(codes.Unavailable, "node %v is still connected from %s, as process %d: %s", node, last.GetHostname(), last.GetPid(), advice)
 	}
 	return nil
 }

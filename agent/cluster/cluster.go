@@ -3,7 +3,7 @@
 //
 // The package adds these files to the node's directory:
 //
-//	addresses   the addresses of the servers
+//	addresses   the addresses of the servers, and on a server the lease
 //	authority   on a server: the key and the root certificate of the cluster
 //	join-token  on a server: the cluster's first join token
 //
@@ -18,7 +18,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -37,6 +36,7 @@ import (
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
@@ -55,7 +55,8 @@ type cluster struct {
 	id          id.Node
 	ref         *mobulav1.NodeRef
 	log         *slog.Logger
-	lease       time.Duration
+	lease       time.Duration // fixed for the epoch
+	exitToken   string        // empty if a server of an earlier version has admitted the node
 	identity    *transport.Identity
 	server      *server  // nil on a member
 	firstServer string   // the server that the node contacts first
@@ -76,10 +77,11 @@ type cluster struct {
 	answers *rpcServer // serves this node's state to other nodes
 	holders *rpcServer // serves the machines that have the shared secret; nil unless acceptsSecret
 
-	lost    atomic.Bool     // the node has lost its cluster
-	ctx     context.Context // canceled by StopHeartbeats
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	replaced atomic.Bool     // the head has a new cluster, which the shared secret may let this member join
+	lost     atomic.Bool     // the node has lost its cluster
+	ctx      context.Context // canceled by StopHeartbeats
+	stop     context.CancelFunc
+	running  sync.WaitGroup
 }
 
 // Open creates a cluster or joins one. It is an agent.OpenCluster.
@@ -87,12 +89,12 @@ func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
 	if err := cmp.Or(checkSecret(host.Config.SharedSecret), checkServerSecret(&host.Config)); err != nil {
 		return nil, err
 	}
-	lease, err := parseLease(os.Getenv(leaseVariable))
+	configured, err := configuredLease(&host.Config)
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{cfg: host.Config, id: id.Node(host.Ref.GetNodeId()), ref: host.Ref, log: host.Log, served: make(chan struct{}), news: make(chan struct{}, 1)}
-	c.registration, c.lease = host.Registration, lease
+	c.registration, c.cfg.Lease = host.Registration, configured
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	switch c.known, err = readAddresses(c.cfg.Dir); {
 	case err != nil:
@@ -121,7 +123,7 @@ func (c *cluster) openMember(ctx context.Context, control string) error {
 	if err := c.keepTrying(ctx, func() error { return c.join(ctx, c.given(), with) }); err != nil {
 		return err
 	}
-	c.known = addresses{}
+	c.known, c.lease = addresses{Joined: c.cfg.Join.Address}, firstLease(c.lease, c.cfg.Lease)
 	return c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.via.String())))
 }
 
@@ -196,7 +198,7 @@ func (c *cluster) accept() {
 	protocols := []string{service.ProtocolSession, service.ProtocolBulk, service.ProtocolState}
 	if c.server != nil {
 		c.server.rpc = c.serveRPC(c.server.Register)
-		protocols = append(protocols, transport.ProtocolGRPC, transport.ProtocolServers)
+		protocols = append(protocols, transport.ProtocolGRPC, transport.ProtocolServers, transport.ProtocolExit)
 	}
 	if c.acceptsSecret() {
 		protocols = append(protocols, transport.ProtocolSecret)
@@ -225,6 +227,8 @@ func (c *cluster) handle(nc *transport.Conn) {
 	case nc.Protocol == transport.ProtocolGRPC:
 		c.server.rpc.queue.Put(nc)
 	case c.awaitServed(c.ctx) != nil:
+	case nc.Protocol == transport.ProtocolExit:
+		c.server.recordExit(nc)
 	case nc.Protocol == transport.ProtocolSecret:
 		c.handleSecret(nc)
 	case nc.Protocol == transport.ProtocolServerSecret:
@@ -232,6 +236,7 @@ func (c *cluster) handle(nc *transport.Conn) {
 	case nc.Protocol == service.ProtocolState:
 		c.answers.queue.Put(nc)
 	default:
+		c.applyLease(nc, nc.Protocol)
 		if err := c.node.ServeNode(nc, nc.Node, nc.Protocol); err != nil {
 			c.log.Debug("a connection of another node ended", "node", nc.Node, "protocol", nc.Protocol, "error", err)
 		}
@@ -256,6 +261,7 @@ func (c *cluster) Configure(cfg *service.Config) {
 	if c.server != nil {
 		labels[roleLabel] = "head"
 	}
+	labels[lease.Label], cfg.ExtraLease = c.lease.String(), c.lease-lease.Min
 	cfg.Network, cfg.NetworkAddress, cfg.Labels = c, c.address, labels
 	cfg.ClusterID, cfg.HeartbeatInterval = c.identity.ClusterID(), heartbeatInterval
 }
@@ -267,7 +273,11 @@ func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol stri
 			return nc, nil
 		}
 	}
-	return c.identity.Dial(ctx, node, address, protocol)
+	nc, err := c.identity.Dial(ctx, node, address, protocol)
+	if err == nil {
+		c.applyLease(nc, protocol)
+	}
+	return nc, err
 }
 
 // Serve implements agent.Cluster.
@@ -276,6 +286,7 @@ func (c *cluster) Serve(node *service.Node, state *stateapi.Server, hasLeader bo
 	c.serveSecretHolders(state)
 	close(c.served)
 	c.register()
+	c.updateExitNotice()
 	heard := make(chan struct{})
 	c.running.Go(func() { c.runHeartbeats(c.ctx, sync.OnceFunc(func() { close(heard) })) })
 	c.running.Go(func() { c.keepCertified(c.ctx) })
@@ -294,7 +305,7 @@ func (c *cluster) learn(servers []string) {
 	if err != nil {
 		c.log.Warn("the addresses of the servers cannot be used", "servers", servers, "error", err)
 	}
-	if news && c.cfg.Durable {
+	if news {
 		select {
 		case c.news <- struct{}{}:
 		default:
@@ -310,6 +321,9 @@ func (c *cluster) keepAddresses() {
 		case <-c.news:
 		case <-c.ctx.Done():
 			return
+		}
+		if c.updateExitNotice(); !c.cfg.Durable {
+			continue
 		}
 		c.register()
 		c.known.Servers = slices.DeleteFunc(slices.Clone(c.control.Voters()), func(address string) bool { return address == c.address })

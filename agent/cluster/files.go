@@ -26,6 +26,10 @@ type addresses struct {
 	Advertised string `json:"advertised,omitempty"`
 	// Servers are the addresses of the cluster's servers, except this node.
 	Servers []string `json:"servers,omitempty"`
+	// Joined is the address at which a member was told to join.
+	Joined string `json:"joined,omitempty"`
+	// Lease is the lease that a server had.
+	Lease time.Duration `json:"lease_ns,omitempty"`
 }
 
 func readAddresses(dir string) (a addresses, err error) {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/lease"
 )
 
 const (
@@ -21,34 +22,15 @@ const (
 	heartbeatInterval, loadInterval = time.Second, 50 * time.Millisecond
 	// heartbeatTimeout limits one heartbeat call.
 	heartbeatTimeout = 2 * time.Second
-	// defaultLease is how long a node keeps running without its servers. The servers declare it dead after its lease plus margin. Its
-	// workers have stopped by then, so nothing runs twice.
-	defaultLease, margin = 5 * time.Second, time.Second
 	// workersMargin is how much longer than the lease workers keep running if the node is stopped or hangs. It is slightly longer than the
 	// node takes to kill them itself.
-	workersMargin = margin / 4
+	workersMargin = lease.Margin / 4
 	// leaseOfSoleServer is effectively unlimited, because no other server could reschedule the node's work. The guard's clock overflows
 	// after 24 days.
 	leaseOfSoleServer = 20 * 24 * time.Hour
 	// outageTimeout is the default of agent.Config.OutageTimeout.
 	outageTimeout = 5 * time.Minute
 )
-
-// leaseVariable names a longer lease, for tests on machines that may stall a node for longer than defaultLease. It is not for production:
-// nothing checks that all nodes have the same value, and an actor can run twice if a node's lease is longer than that of its servers.
-const leaseVariable = "MOBULA_TEST_LEASE"
-
-// parseLease returns the lease that a value of leaseVariable asks for.
-func parseLease(text string) (time.Duration, error) {
-	if text == "" {
-		return defaultLease, nil
-	}
-	lease, err := time.ParseDuration(text)
-	if err != nil || lease < defaultLease || lease > time.Hour {
-		return 0, fmt.Errorf("%s=%s: want a duration from %v to 1h", leaseVariable, text, defaultLease)
-	}
-	return lease, nil
-}
 
 // load is the content of a heartbeat.
 type load struct {
@@ -79,16 +61,16 @@ func (l load) units(name string) int64 {
 	return 0
 }
 
-// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. The caller should open the
+// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. A Runner then opens the
 // agent again.
 var ErrRestart = errors.New("the server continues, and its node restarts with a new epoch")
 
 // runHeartbeats sends heartbeats with the node's free resources until ctx is done. It stops the node if the node was declared dead or its
 // lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
 func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
-	p := heartbeater{lease: c.lease, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
+	p := heartbeater{lease: lease.Min, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
 	c.extend(&p, p.heard)
-	p.now.free, p.now.queued = c.node.Load()
+	p.now.free, p.now.queued = c.node.Membership().Load()
 	p.idle = p.now
 	var why error
 	for why == nil && ctx.Err() == nil {
@@ -107,6 +89,8 @@ func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
 	}
 	if c.server != nil && len(c.control.Voters()) > 1 {
 		why = fmt.Errorf("%w; %w", why, ErrRestart)
+	} else if c.node.Membership().Draining() {
+		why = fmt.Errorf("%w; %w", why, errDraining)
 	}
 	c.lose(why)
 }
@@ -116,11 +100,11 @@ func (c *cluster) pollLoad(ctx context.Context, p *heartbeater) error {
 	paused := time.Now()
 	select {
 	case <-time.After(p.pause()):
-	case <-c.node.Reserved():
+	case <-c.node.Membership().Reserved():
 		p.behind = true
 	case <-ctx.Done():
 	}
-	p.now.free, p.now.queued = c.node.Load()
+	p.now.free, p.now.queued = c.node.Membership().Load()
 	return p.leaseExpired(paused)
 }
 
@@ -131,7 +115,7 @@ func (c *cluster) extend(p *heartbeater, from time.Time) {
 	if p.bound {
 		length = p.lease + workersMargin
 	}
-	c.node.Lease(length - time.Since(from))()
+	c.node.Membership().Lease(length - time.Since(from))()
 }
 
 // leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one pause ago. The
@@ -145,7 +129,7 @@ func (p *heartbeater) leaseExpired(since time.Time) error {
 
 // heartbeater holds the state of a node's heartbeats.
 type heartbeater struct {
-	lease               time.Duration
+	lease               time.Duration // what the servers have granted, which is at most the lease in the node's record
 	idle, now, reported load
 	heard               time.Time     // when the current lease started
 	answered            time.Time     // when the last acknowledged heartbeat was sent
@@ -160,7 +144,7 @@ type heartbeater struct {
 func (p *heartbeater) wake(suspended time.Duration) {
 	if slept := suspended - p.suspended; slept > 0 && time.Since(p.heard)+slept >= p.lease {
 		p.behind = true
-		p.heard = earlier(p.heard, time.Now().Add(margin-p.lease))
+		p.heard = earlier(p.heard, time.Now().Add(lease.Margin-p.lease))
 	}
 	p.suspended = suspended
 }
@@ -190,7 +174,11 @@ func (c *cluster) sendHeartbeat(ctx context.Context, p *heartbeater) error {
 	p.behind = err != nil
 	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
-		p.reported, p.known = p.now, true
+		granted := grantedLease(c.lease, time.Duration(answer.GetLeaseNs()))
+		if granted < c.lease && (granted != p.lease || !p.known) {
+			c.log.Info("the lease is shortened while a server is joining or has an earlier version", "lease", granted)
+		}
+		p.reported, p.known, p.lease = p.now, true, granted
 		c.learn(answer.GetServers())
 	case codes.NotFound: // At first, the node's registration may still be in progress.
 		if p.known {
@@ -210,6 +198,9 @@ func (c *cluster) sendHeartbeat(ctx context.Context, p *heartbeater) error {
 // unanswered handles a failed heartbeat, and returns an error if the node must stop. While it is certain that there is no leader, nobody
 // can declare the node dead, so the node keeps its lease and its work.
 func (c *cluster) unanswered(p *heartbeater, s *status.Status) error {
+	if c.replaced.Load() && len(c.control.Voters()) < 2 {
+		return fmt.Errorf("the head at %s has started a new cluster", c.control.Address())
+	}
 	outage := c.control.Outage()
 	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease && time.Since(p.answered) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
 		c.extend(p, outage.Certain)

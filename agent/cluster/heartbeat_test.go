@@ -6,6 +6,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/lease"
 )
 
 func TestHeartbeatComesEarlyAfterALargeChangeOfLoad(t *testing.T) {
@@ -31,7 +32,7 @@ func TestHeartbeatComesEarlyAfterALargeChangeOfLoad(t *testing.T) {
 func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := heartbeater{lease: defaultLease, heard: time.Now(), suspended: time.Hour}
+		p := heartbeater{lease: lease.Min, heard: time.Now(), suspended: time.Hour}
 		p.reported = p.now
 		time.Sleep(heartbeatInterval / 2)
 		p.wake(time.Hour + time.Second)
@@ -39,24 +40,18 @@ func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 			t.Errorf("after a nap: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 		p.wake(2 * time.Hour)
-		if !p.due() || time.Since(p.heard) != defaultLease-margin {
+		if !p.due() || time.Since(p.heard) != lease.Min-lease.Margin {
 			t.Errorf("after an hour: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 	})
 }
 
-func TestLongerLeaseOutlastsAPause(t *testing.T) {
+func TestANodeStopsBeforeTheServersMayDeclareItDead(t *testing.T) {
 	t.Parallel()
-	for text, expires := range map[string]bool{"": true, "1h": false} {
-		lease, err := parseLease(text)
-		p := heartbeater{lease: lease, bound: true}
-		if why := p.leaseExpired(time.Now().Add(-10 * time.Second)); err != nil || (why != nil) != expires {
-			t.Errorf("%q: after a pause of ten seconds: %v, %v", text, why, err)
-		}
-	}
-	for _, text := range []string{"1s", "2h", "30", "long"} {
-		if lease, err := parseLease(text); err == nil {
-			t.Errorf("%q was read as %v", text, lease)
+	for promised, want := range map[time.Duration]time.Duration{6 * time.Second: lease.Min, 31 * time.Second: lease.Default, time.Hour: lease.Default} {
+		p := heartbeater{lease: grantedLease(lease.Default, promised), bound: true}
+		if why := p.leaseExpired(time.Now().Add(-10 * time.Second)); p.lease != want || (why != nil) != (want == lease.Min) {
+			t.Errorf("the servers wait for %v: the lease is %v, and a pause of ten seconds gives %v", promised, p.lease, why)
 		}
 	}
 }

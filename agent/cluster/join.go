@@ -64,6 +64,15 @@ func isRefusal(err error) bool {
 	return ok && (refusal.Refused() || refusal.Code == codes.AlreadyExists)
 }
 
+// isDuplicate reports whether a server has answered that the node is already running.
+func isDuplicate(err error) bool {
+	refusal, ok := errors.AsType[*agent.APIError](err)
+	return ok && refusal.Code == codes.AlreadyExists
+}
+
+// IsOtherCluster reports whether an attempt to join has found a cluster that the token is not for.
+func IsOtherCluster(err error) bool { return transport.IsOtherCluster(err) }
+
 // isFinal reports whether another attempt to join would fail in the same way, until the user changes something.
 func isFinal(err error) bool {
 	final := []error{transport.ErrWrongSecret, transport.ErrSecretRequired, transport.ErrHeadIsOpen, transport.ErrFalseHead, transport.ErrTokensOnly, errOtherList}
@@ -77,13 +86,18 @@ func (c *cluster) keepTrying(ctx context.Context, attempt func() error) error {
 	for {
 		err := attempt()
 		switch {
-		case err == nil || c.cfg.JoinTimeout == 0 || isFinal(err):
+		case err == nil || c.cfg.JoinTimeout == 0 || isFinal(err) && (!c.cfg.Rejoining || !isDuplicate(err)):
 			return err
 		case time.Now().After(deadline):
 			return fmt.Errorf("the node could not join within %v: %w", c.cfg.JoinTimeout, err)
 		case time.Since(logged) >= joinLogInterval:
 			logged = time.Now()
-			c.log.Info("waiting for the servers", "reason", err, "timeout", c.cfg.JoinTimeout)
+			c.log.Info("waiting for the servers", "reason", err, "timeout", DescribeTimeout(c.cfg.JoinTimeout))
+		}
+		if c.cfg.Waiting != nil {
+			if err := c.cfg.Waiting(err); err != nil {
+				return err
+			}
 		}
 		if !retry.Wait(ctx) {
 			return context.Cause(ctx)
@@ -110,8 +124,10 @@ func (c *cluster) joinAt(ctx context.Context, address string, with credential) e
 		return errors.New("the head's certificate authority does not match the token")
 	}
 	c.firstServer, c.via = address, via
-	c.identity, err = transport.NewIdentity(c.id, key, answer.GetCertificate(), root)
-	return err
+	if c.identity, err = transport.NewIdentity(c.id, key, answer.GetCertificate(), root); err != nil {
+		return err
+	}
+	return c.learnLease(ctx)
 }
 
 // enlist turns the directory of a node that has joined into that of a server. It writes the authority last, because that file marks a

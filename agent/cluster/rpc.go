@@ -19,6 +19,7 @@ import (
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/lease"
 )
 
 const (
@@ -89,11 +90,16 @@ type otherServer struct {
 
 // connect creates a client for the server at an address. The client connects on first use.
 func (c *cluster) connect(address string) (otherServer, error) {
+	identity := c.identity // Another attempt to join replaces the field.
 	conn, err := grpc.NewClient("passthrough:///head",
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.identity.DialControl(ctx, address) }),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			nc, err := identity.DialControl(ctx, address)
+			c.replaced.Store(c.cfg.SharedSecret != nil && !c.cfg.Serves() && transport.IsOtherCluster(err))
+			return nc, err
+		}),
 		grpc.WithTransportCredentials(transport.Credentials{}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}, MinConnectTimeout: defaultLease,
+			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}, MinConnectTimeout: lease.Min,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(answerMax)),
 	)

@@ -18,6 +18,7 @@ import (
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 )
 
@@ -63,7 +64,8 @@ func (c *cluster) openServer(ctx context.Context, cfg replica.Config) (err error
 		}
 	}
 	c.firstServer, c.known.Listen, c.known.Advertised = c.address, c.listener.Addr().String(), c.address
-	cfg.Lease = c.lease + margin
+	c.lease = firstLease(c.cfg.Lease, c.lease, c.known.Lease)
+	c.known.Lease, cfg.Lease = c.lease, lease.Min+lease.Margin
 	cfg.Network = &replica.Network{Name: c.id.String(), Address: c.address, Dial: c.identity.DialServer, Join: c.known.Servers}
 	s.control, err = replica.Open(ctx, cfg)
 	if errors.Is(err, replica.ErrDamaged) && len(c.known.Servers) > 1 { // A single other server is not a quorum and could not add this one again.
@@ -124,6 +126,9 @@ func (s *server) identify() (err error) {
 		if given.Authority != s.token.Authority {
 			return errors.New("the directory belongs to a server of another cluster: join in an empty directory")
 		}
+	}
+	if c.exitToken, err = newExitToken(s.authority, c.id, c.ref.GetEpoch()); err != nil {
+		return err
 	}
 	c.identity, err = c.serverIdentity(s.authority)
 	return err
@@ -289,6 +294,10 @@ func (s *server) canLeave(ctx context.Context) error {
 }
 
 // Probe implements clusterv1.AccessServiceServer.
-func (s *server) Probe(context.Context, *clusterv1.ProbeRequest) (*clusterv1.ProbeResponse, error) {
-	return &clusterv1.ProbeResponse{Led: s.control.HasLeader(), Servers: s.control.Addresses()}, nil
+func (s *server) Probe(ctx context.Context, r *clusterv1.ProbeRequest) (_ *clusterv1.ProbeResponse, err error) {
+	answer := &clusterv1.ProbeResponse{Led: s.control.HasLeader(), Servers: s.control.Addresses(), LeaseNs: s.cluster.lease.Nanoseconds()}
+	if node, ok := transport.Caller(ctx); ok && r.GetEpoch() > 0 {
+		answer.ExitToken, err = newExitToken(s.authority, node, r.GetEpoch())
+	}
+	return answer, err
 }

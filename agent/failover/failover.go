@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 const (
@@ -147,7 +149,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, reply any, op
 			return c.explain(err)
 		case code != codes.Unavailable:
 			return err
-		case !c.shouldRetry(began):
+		case !c.shouldRetry(ctx, began):
 			return c.explain(err)
 		}
 		if alarm.Stop() {
@@ -170,8 +172,11 @@ func (c *Conn) alarm() {
 	}
 }
 
-// shouldRetry reports whether a call should be tried again.
-func (c *Conn) shouldRetry(began time.Time) bool {
+// shouldRetry reports whether a call should be tried again. A caller may ask to wait for longer, unless the cluster is known to have no majority.
+func (c *Conn) shouldRetry(ctx context.Context, began time.Time) bool {
+	if backoff.IsUntilDeadline(ctx) && time.Since(c.Outage().Certain) > retryLeast {
+		return true
+	}
 	missed := began
 	if since := c.Outage().Since; !since.IsZero() && since.Before(began) {
 		missed = since

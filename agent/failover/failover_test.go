@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 // fake is a server that behaves as its health says.
@@ -111,4 +113,17 @@ func TestCallsFailSoonerWhenAnOutageLasts(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAMarkedCallWaitsUnlessThereIsCertainlyNoMajority(t *testing.T) {
+	t.Parallel()
+	for _, health := range [][]Health{{Down}, {Down, Down, Leaderless}} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(backoff.UntilDeadline(t.Context()), time.Minute)
+			defer cancel()
+			if err := open(t, health...).Invoke(ctx, "", nil, nil); err == nil || (ctx.Err() != nil) != (len(health) == 1) {
+				t.Errorf("servers %v: %v, and the context has %v", health, err, ctx.Err())
+			}
+		})
+	}
 }

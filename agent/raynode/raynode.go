@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/agent/transport"
 	"github.com/mobula-dev/mobula/internal/backoff"
 )
@@ -45,18 +46,6 @@ type Config struct {
 	Ready func(*agent.Agent) error
 }
 
-// LostError says that a node has stopped because it lost its cluster.
-type LostError struct {
-	// Err is the cause.
-	Err error
-}
-
-// Error includes the cause.
-func (e *LostError) Error() string { return "the node has stopped: " + e.Err.Error() }
-
-// Unwrap returns the cause.
-func (e *LostError) Unwrap() error { return e.Err }
-
 // Run runs a node in this process. It returns nil if the node was asked to stop: by a signal, by Stop, through its API, or by ctx. A process
 // may call it once.
 func Run(ctx context.Context, cfg Config) error {
@@ -72,39 +61,14 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	followAllocation(&cfg.Node)
-	err := runEpoch(ctx, cfg, cfg.JoinTimeout)
-	cfg.Ready = func(*agent.Agent) error { return nil }
-	for {
-		lost, isLost := errors.AsType[*LostError](err)
-		if !isLost || cfg.Node.Join == nil || cfg.RejoinTimeout == 0 {
-			return err
-		}
-		cfg.Node.Logger.Warn("the node has lost its head, and waits to join again", "reason", lost.Err, "timeout", cfg.RejoinTimeout)
-		err = runEpoch(ctx, cfg, cfg.RejoinTimeout)
+	cfg.Node.JoinTimeout = cfg.JoinTimeout
+	start := func(ctx context.Context, epoch agent.Config) (*agent.Agent, error) {
+		cfg.Node = epoch
+		cfg.Node.JoinTimeout = 0 // open waits instead, because each new head may have a new secret.
+		node, err := open(ctx, cfg, epoch.JoinTimeout)
+		return node, advise(err)
 	}
-}
-
-// runEpoch runs the node until ctx is done or the node has lost its cluster. A member first waits for its head.
-func runEpoch(ctx context.Context, cfg Config, wait time.Duration) error {
-	lost := make(chan error, 1)
-	cfg.Node.Lost = func(err error) { lost <- err }
-	node, err := open(ctx, cfg, wait)
-	if err != nil && ctx.Err() != nil {
-		return nil //nolint:nilerr // The start failed because the node was asked to stop.
-	} else if err != nil {
-		return advise(err)
-	}
-	cfg.Node.Logger.Info("node is ready", "address", node.Address(), "pid", os.Getpid(), "version", cfg.Node.Build)
-	if err := cfg.Ready(node); err != nil {
-		return errors.Join(fmt.Errorf("report that the node is ready: %w", err), node.Close())
-	}
-	select {
-	case <-ctx.Done():
-		cfg.Node.Logger.Info("node is stopping")
-		return node.Close()
-	case why := <-lost:
-		return errors.Join(&LostError{Err: why}, node.Close())
-	}
+	return cluster.Runner{Node: cfg.Node, RejoinTimeout: cfg.RejoinTimeout, Open: start, Ready: cfg.Ready}.Run(ctx)
 }
 
 func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agent, err error) {
@@ -112,7 +76,9 @@ func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agen
 		return agent.Open(ctx, cfg.Node)
 	}
 	address := cfg.Node.Join.Address
-	waiting := func() { cfg.Node.Logger.Info("waiting for the head", "address", address, "timeout", wait) }
+	waiting := func() {
+		cfg.Node.Logger.Info("waiting for the head", "address", address, "timeout", cluster.DescribeTimeout(wait))
+	}
 	err = untilHeadAnswers(ctx, address, wait, waiting, func() error {
 		if err := transport.PingHead(ctx, address); err != nil {
 			return err

@@ -62,6 +62,12 @@ var errForeignConn = errors.New("the connection was not established by package t
 // errOtherCluster says that a node's authority is not the expected one.
 var errOtherCluster = errors.New("its certificate authority does not match the token")
 
+// IsOtherCluster reports whether a connection failed because the node at its address belongs to another cluster.
+func IsOtherCluster(err error) bool {
+	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
+	return unknown || errors.Is(err, errOtherCluster)
+}
+
 // verifyBootstrap checks that the peer is a server of the cluster whose root certificate has the given fingerprint.
 func verifyBootstrap(s tls.ConnectionState, known authority.Fingerprint) error {
 	roots := x509.NewCertPool()
@@ -133,7 +139,6 @@ func (e *DialError) Unwrap() error { return e.Err }
 // explain converts a connection error to a *DialError.
 func explain(address string, err error) error {
 	_, record := errors.AsType[tls.RecordHeaderError](err)
-	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
 	_, name := errors.AsType[x509.HostnameError](err)
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	lookup, isLookup := errors.AsType[*net.DNSError](err)
@@ -153,7 +158,7 @@ func explain(address string, err error) error {
 		return say("%s does not answer: check that the machine is up and that no firewall blocks the TCP port", address)
 	case record:
 		return say("the program at %s does not speak TLS, so it is not a Mobula node", address)
-	case errors.Is(err, errOtherCluster) || unknown:
+	case IsOtherCluster(err):
 		return say("the node at %s belongs to another cluster", address)
 	case isInvalid && invalid.Reason == x509.Expired:
 		return say("the certificate of the node at %s is not valid now: it has expired, or the clocks of the two machines differ (%s)", address, invalid.Detail)

@@ -19,6 +19,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/peercred"
 	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
 // ProtocolGRPC is the protocol name of gRPC, which servers offer.
@@ -26,6 +27,9 @@ const ProtocolGRPC = "h2"
 
 // ProtocolServers is the protocol that only the servers of the control plane use with each other.
 const ProtocolServers = "mobula-servers"
+
+// ProtocolExit is the protocol in which a node's guard process tells a server that the node has exited.
+const ProtocolExit = guard.NoticeProtocol
 
 const (
 	// handshakeTimeout limits the handshake between two nodes, and allows for an overloaded machine. handshakesMax limits the concurrent
@@ -208,7 +212,7 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 			err = dropTLS(nc)
 		}
 		return c, err
-	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret && c.Protocol != ProtocolServerSecret:
+	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret && c.Protocol != ProtocolServerSecret && c.Protocol != ProtocolExit:
 		return nil, errors.New("the peer has no certificate from the cluster")
 	}
 	return c, nil

@@ -4,22 +4,33 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
+// tcpRTOMaxMs is TCP_RTO_MAX_MS, which Linux has since 6.15. It accepts at most rtoMax.
+const tcpRTOMaxMs, rtoMax = 44, 2 * time.Minute
+
 // setUserTimeout limits how long sent data may remain unacknowledged.
-func setUserTimeout(tcp *net.TCPConn) error {
-	raw, err := tcp.SyscallConn()
-	if err != nil {
-		return fmt.Errorf("set the TCP user timeout: %w", err)
-	}
-	var set error
-	err = raw.Control(func(fd uintptr) {
-		set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silence.Milliseconds()))
-	})
-	if err := errors.Join(err, set); err != nil {
+func setUserTimeout(tcp *net.TCPConn, limit time.Duration) error {
+	if err := setMilliseconds(tcp, unix.TCP_USER_TIMEOUT, limit); err != nil {
 		return fmt.Errorf("set the TCP user timeout: %w", err)
 	}
 	return nil
+}
+
+// limitRetransmissionDelay limits the time between two retransmissions, and reports whether the kernel can do that.
+func limitRetransmissionDelay(tcp *net.TCPConn, limit time.Duration) bool {
+	return setMilliseconds(tcp, tcpRTOMaxMs, min(limit, rtoMax)) == nil
+}
+
+func setMilliseconds(tcp *net.TCPConn, option int, d time.Duration) error {
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var set error
+	err = raw.Control(func(fd uintptr) { set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, int(d.Milliseconds())) })
+	return errors.Join(err, set)
 }

@@ -2,7 +2,13 @@
 
 package transport
 
-import "net"
+import (
+	"net"
+	"time"
+)
 
 // setUserTimeout does nothing. On this system only keep-alive probes detect an unreachable machine.
-func setUserTimeout(*net.TCPConn) error { return nil }
+func setUserTimeout(*net.TCPConn, time.Duration) error { return nil }
+
+// limitRetransmissionDelay reports that this system cannot limit the time between two retransmissions.
+func limitRetransmissionDelay(*net.TCPConn, time.Duration) bool { return false }

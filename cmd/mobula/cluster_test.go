@@ -246,7 +246,7 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 	a, killed, stopped, alone := newDir(t), newDir(t), newDir(t), newDir(t)
 	join := found(t, a)
 	member(t, join, killed)
-	member(t, join, stopped)
+	member(t, join, stopped, "--rejoin-timeout=0")
 	found(t, alone) // a head without members
 	dead, frozen, debugged := pidOf(t, killed), pidOf(t, stopped), pidOf(t, alone)
 	orphans, kept := workersAt(t, stopped), workersAt(t, alone)
@@ -271,7 +271,7 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 	if got := workersAt(t, alone); !slices.ContainsFunc(kept, alive) {
 		t.Errorf("a head was stopped, and has lost its workers %v; now it has %v", kept, got)
 	}
-	if cause := nodesAt(t, a)[dead].Cause; !strings.Contains(cause, "it sent no heartbeat for") {
+	if cause := nodesAt(t, a)[dead].Cause; !strings.Contains(cause, "its process has died") {
 		t.Errorf("cause: %q", cause)
 	}
 	if out := must(t, "status", "--address", a); !strings.Contains(out, "it sent no heartbeat") {
@@ -300,7 +300,7 @@ func TestMemberEndsWhenItsHeadIsGoneForALease(t *testing.T) {
 	}
 	a, b := newDir(t), newDir(t)
 	join := found(t, a, "--listen", "127.0.0.1:21000-21999") // a port that no other test takes meanwhile
-	member(t, join, b)
+	member(t, join, b, "--rejoin-timeout=0")
 	pid := pidOf(t, b)
 	_, port, err := net.SplitHostPort(join[1])
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/agent/fault"
+	"github.com/mobula-dev/mobula/cmd/mobula/leaseflags"
 )
 
 // minCertificateLifetime gives a node time for several attempts to renew its certificate.
@@ -20,11 +21,13 @@ type clusterOptions struct {
 	shards      int
 	certificate time.Duration
 	outage      time.Duration
+	rejoin      time.Duration
 	faults      []string
 	seed        uint64
 }
 
 func (o *clusterOptions) flags(cmd *cobra.Command) {
+	leaseflags.AddLease(cmd)
 	f := cmd.Flags()
 	f.DurationVar(&o.certificate, "certificate-lifetime", 24*time.Hour, "how long the certificates that this server issues are valid; nodes renew them after half of that time")
 	f.DurationVar(&o.outage, "outage-timeout", 5*time.Minute, "how long the node keeps running while a majority of the servers is down")
@@ -46,6 +49,14 @@ func (o *clusterOptions) apply(cmd *cobra.Command, cfg *agent.Config) (err error
 		return errors.New("--outage-timeout is for nodes of a cluster: up --listen, or join")
 	case o.outage < 0:
 		return fmt.Errorf("--outage-timeout %v is negative", o.outage)
+	case given(cmd, "rejoin-timeout") && cfg.Serves():
+		return errors.New("--rejoin-timeout is for members: a server always continues, because the cluster needs its vote")
+	}
+	if cfg.Lease, err = leaseflags.Lease(cmd, !alone && cfg.Serves()); err != nil {
+		return err
+	}
+	if o.rejoin, err = leaseflags.RejoinTimeout(cmd); err != nil {
+		return err
 	}
 	cfg.Cluster, cfg.Alone = cluster.Open, cluster.OpenAlone
 	cfg.Shards, cfg.CertificateLifetime = o.shards, o.certificate

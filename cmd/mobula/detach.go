@@ -170,9 +170,10 @@ func takeReporter() func(banner string) error {
 }
 
 // serveDetached runs a node and reports on the pipe when it is serving.
-func serveDetached(cmd *cobra.Command, cfg agent.Config, drain time.Duration, ready *os.File) error {
-	return serve(cmd.Context(), cfg, drain, func(banner string) error {
-		if err := os.Chdir(cfg.Dir); err != nil { // The old working directory could prevent a file system from being unmounted.
+func serveDetached(cmd *cobra.Command, node standingNode, ready *os.File) error {
+	node.detached = true
+	return node.serve(cmd.Context(), func(banner string) error {
+		if err := os.Chdir(node.cfg.Dir); err != nil { // The old working directory could prevent a file system from being unmounted.
 			return errors.Join(err, ready.Close())
 		}
 		_, err := io.WriteString(ready, readyMark+banner)

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/cmd/mobula/leaseflags"
 )
 
 const joinHelp = `Start a node that joins an existing cluster. The cluster's first node, started with
@@ -13,8 +14,9 @@ const joinHelp = `Start a node that joins an existing cluster. The cluster's fir
 comma-separated list, and any server can admit the node.
 
 Programs connect to the node's directory, as they do with any node. Each node on a machine needs its
-own directory. The node stops on "mobula down", or when it has been cut off from its cluster for
-five seconds.
+own directory. The node stops on "mobula down". If it is cut off from its cluster for longer than
+the cluster's lease, it stops its work, and joins again when a server answers. A member that has
+joined at ADDRESS before also waits for the servers when it starts.
 
 With --control, the node becomes an additional server of the control plane. A cluster with three
 servers survives the loss of one, and a cluster with five survives the loss of two. Put a server's
@@ -49,6 +51,7 @@ func newJoin() *cobra.Command {
 	cmd.Flags().StringVar(&token, "token", "", "join token that the head printed (default: $"+tokenVariable+")")
 	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: the local address that reaches the head)")
 	cmd.Flags().BoolVar(&control, "control", false, "join as an additional server of the control plane")
+	leaseflags.AddRejoinTimeout(cmd)
 	o.flags(cmd)
 	return cmd
 }

@@ -60,7 +60,7 @@ func TestMain(m *testing.M) {
 	}
 	var err error
 	scratch, err = os.MkdirTemp("", "mobula-cli-")
-	if err := errors.Join(err, fixture.LengthenLease()); err != nil {
+	if err := errors.Join(err, fixture.ShortenLeaseOfLongTests()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

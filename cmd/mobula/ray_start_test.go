@@ -408,7 +408,7 @@ func TestRayStopLeavesOtherNodesAlone(t *testing.T) {
 func TestRayMemberWaitsForItsHeadAndRejoinsTheNext(t *testing.T) {
 	t.Parallel()
 	// The members find the token only once the head has created it. They notice its loss when their lease expires.
-	m, service := newRayMachine(t, fixture.LeaseVariable+"="), newHeadService(t)
+	m, service := newRayMachine(t, fixture.LeaseVariable+"="+fixture.ShortLease), newHeadService(t)
 	head := m.with("SLURM_JOB_ID=head")
 	join := smallRayNode("start", "--address", service.address, "--block")
 	patient := m.spawn(join...)
@@ -427,6 +427,24 @@ func TestRayMemberWaitsForItsHeadAndRejoinsTheNext(t *testing.T) {
 	wait.Until(t, "the member has joined the new head", func() bool { return head.countNodes() == 2 })
 	m.must("stop")
 	patient.exitsWith(0)
+}
+
+func TestRayMemberDoesNotWaitForItsLeaseIfItsHeadIsReplaced(t *testing.T) {
+	t.Parallel()
+	m, service := newRayMachine(t, rayTestToken), newHeadService(t)
+	head := m.with("SLURM_JOB_ID=head")
+	address, _ := head.startHead("--lease=1h")
+	service.set(address)
+	m.refuses(exitUsage, "--lease is for servers", "start", "--address", service.address, "--lease=1h")
+	member := m.spawn(smallRayNode("start", "--address", service.address, "--block")...)
+	member.await(pidInBanner)
+	service.set("")
+	head.must("stop")
+	address, _ = head.startHead()
+	service.set(address)
+	wait.Until(t, "the member has joined the new head", func() bool { return head.countNodes() == 2 })
+	m.must("stop")
+	member.exitsWith(0)
 }
 
 func TestRaySymmetricRunRunsTheCommandOnTheWholeCluster(t *testing.T) {

@@ -27,7 +27,7 @@ func (o *secretOptions) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.file, "secret-file", "", "`file` with a secret that admits members instead of a join token, and is a token of the HTTP API")
 	f.StringVar(&o.serverFile, "server-secret-file", "", "`file` with another secret, which admits servers instead of a join token")
-	f.DurationVar(&o.timeout, "join-timeout", 0, "how long to wait for servers that cannot admit the node yet (default: 1m with --servers, and otherwise no wait)")
+	f.DurationVar(&o.timeout, "join-timeout", 0, "how long to wait for servers that cannot admit the node yet (default: 1m with --servers, --rejoin-timeout for a member that has joined before, and otherwise no wait)")
 }
 
 // serversFlag adds the flag that only up has.

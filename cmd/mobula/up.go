@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,12 +11,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
-	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/metrics"
@@ -102,13 +99,14 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return &usageError{err: err, command: cmd.CommandPath()}
 	}
+	node := standingNode{cfg: cfg, drain: drain, rejoin: o.cluster.rejoin, hasJoinTimeout: given(cmd, "join-timeout")}
 	if ready := takeReadyPipe(); ready != nil {
-		return serveDetached(cmd, cfg, drain, ready)
+		return serveDetached(cmd, node, ready)
 	}
 	if o.detach {
 		return detach(cmd, cfg.Dir)
 	}
-	return serve(cmd.Context(), cfg, drain, func(banner string) error {
+	return node.serve(cmd.Context(), func(banner string) error {
 		_, err := io.WriteString(cmd.OutOrStdout(), banner)
 		return err
 	})
@@ -223,54 +221,6 @@ func (o *upOptions) logger(w io.Writer) (*slog.Logger, error) {
 		return nil, fmt.Errorf("--log-format %q: want text or json", o.logFormat)
 	}
 }
-
-// serve runs a node until it is told to stop. It calls ready with the banner when the node is serving. SIGTERM first drains the
-// node for at most drain.
-func serve(ctx context.Context, cfg agent.Config, drain time.Duration, ready func(banner string) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	cfg.Shutdown = func(reason string) { cancel(errors.New("shutdown requested: " + reason)) }
-	stop := agent.DrainOnSignal(&cfg, drain, func(s os.Signal) { cancel(fmt.Errorf("signal: %v", s)) })
-	defer stop()
-	for {
-		err := serveEpoch(ctx, cfg, ready)
-		if !errors.Is(err, cluster.ErrRestart) || ctx.Err() != nil {
-			return err
-		}
-		ready = func(string) error { return nil } // The banner is printed only once.
-	}
-}
-
-// serveEpoch runs one epoch of a node.
-func serveEpoch(ctx context.Context, cfg agent.Config, ready func(banner string) error) error {
-	start := time.Now()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	cfg.Lost = func(err error) { cancel(&lostError{err}) }
-	node, err := agent.Open(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	cfg.Logger.Info("node is ready", "address", node.Address(), "pid", os.Getpid(), "version", cfg.Build, "took", time.Since(start).Round(time.Millisecond))
-	if err := ready(banner(cfg, node)); err != nil {
-		return errors.Join(fmt.Errorf("report that the node is ready: %w", err), node.Close())
-	}
-	<-ctx.Done()
-	cfg.Logger.Info("node is stopping", "reason", context.Cause(ctx))
-	if lost, ok := errors.AsType[*lostError](context.Cause(ctx)); ok {
-		return errors.Join(lost, node.Close())
-	}
-	return node.Close()
-}
-
-// lostError says that the node stopped because it lost its cluster.
-type lostError struct{ err error }
-
-// Error includes the cause.
-func (e *lostError) Error() string { return "the node has stopped: " + e.err.Error() }
-
-// Unwrap returns the cause.
-func (e *lostError) Unwrap() error { return e.err }
 
 // banner tells the user how to use the node.
 func banner(cfg agent.Config, node *agent.Agent) string {

@@ -52,14 +52,15 @@ type Members struct {
 // member is one epoch of a live node.
 type member struct {
 	record        *mobulav1.NodeRecord
-	seen          time.Time // when its record was first seen; zero if a heartbeat came first
-	lastHeartbeat time.Time // zero before the first heartbeat
+	timeout       time.Duration // how long it may send no heartbeat
+	seen          time.Time     // when its record was first seen; zero if a heartbeat came first
+	lastHeartbeat time.Time     // zero before the first heartbeat
 	free          []*mobulav1.Quantity
 	queued        uint32
 }
 
-// Open starts watching the nodes of a shard. A node that sends no heartbeat for a lease is marked dead. A lease of 0 turns that off, for a
-// standalone node.
+// Open starts watching the nodes of a shard. A node that sends no heartbeat for the lease in its record is marked dead. The given lease
+// applies to the nodes whose records have none. If it is 0, no node is marked dead, which suits a standalone node.
 func Open(s shardcore.Local, lease time.Duration, log *slog.Logger) *Members {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -112,7 +113,7 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	at := m.enter(who, record)
 	at.lastHeartbeat, at.free, at.queued = time.Now(), r.GetFree(), r.GetQueued()
 	m.cluster.Heartbeat(who, at.free, at.queued)
-	return &mobulav1.BeatResponse{LeaseNs: m.lease.Nanoseconds()}, nil
+	return &mobulav1.BeatResponse{LeaseNs: at.timeout.Nanoseconds()}, nil
 }
 
 // enter adds or updates a member from its record. The caller holds mu.
@@ -125,7 +126,7 @@ func (m *Members) enter(who id.Node, record *mobulav1.NodeRecord) *member {
 		at = &member{}
 		m.members[who] = at
 	}
-	at.record = record
+	at.record, at.timeout = record, m.timeoutOf(record)
 	m.cluster.Drop(who)
 	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE { // A draining node accepts no new work.
 		labels := make(map[string]string, len(record.GetLabels()))
@@ -187,7 +188,7 @@ func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 			at.seen = now
 		}
 		since := latest(at.lastHeartbeat, at.seen, m.leading)
-		if silent := now.Sub(since); silent > m.lease {
+		if silent := now.Sub(since); silent > at.timeout {
 			lost = append(lost, &mobulav1.MarkNodeDead{Ref: at.record.GetRef(), Cause: &mobulav1.Cause{
 				Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: fmt.Sprintf("it sent no heartbeat for %v", silent.Round(100*time.Millisecond)), Node: at.record.GetRef(),
 			}})

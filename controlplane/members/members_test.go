@@ -11,12 +11,14 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
 func TestMain(m *testing.M) { leakcheck.Main(m) }
 
-const lease = 5 * time.Second
+const testLease = 5 * time.Second
 
 // rig is members whose looks the test makes itself, at times that it says.
 type rig struct {
@@ -32,7 +34,7 @@ func newRig(t *testing.T) *rig {
 		t.Fatal(err)
 	}
 	m := Open(s, 0, nil)
-	m.lease = lease
+	m.lease = testLease
 	t.Cleanup(func() {
 		m.Close()
 		if err := s.Close(); err != nil {
@@ -85,13 +87,13 @@ func TestNodeThatIsSilentForALeaseIsLost(t *testing.T) {
 	r.mustHeartbeat(1)
 	r.mustHeartbeat(2)
 	start := time.Now()
-	for at := time.Duration(0); at <= lease; at += lease / checksPerLease {
+	for at := time.Duration(0); at <= testLease; at += testLease / checksPerLease {
 		if lost := r.check(start.Add(at)); len(lost) != 0 {
 			t.Fatalf("after %v these are lost: %v", at, lost)
 		}
 	}
-	r.members[[16]byte(ref(2, 1).GetNodeId())].lastHeartbeat = start.Add(lease) // a heartbeat at that time
-	lost := r.check(start.Add(lease + lease/checksPerLease))
+	r.members[[16]byte(ref(2, 1).GetNodeId())].lastHeartbeat = start.Add(testLease) // a heartbeat at that time
+	lost := r.check(start.Add(testLease + testLease/checksPerLease))
 	if len(lost) != 1 || lost[0].GetRef().GetNodeId()[15] != '1' || !strings.Contains(lost[0].GetCause().GetMessage(), "it sent no heartbeat for 5") {
 		t.Fatalf("lost: %v", lost)
 	}
@@ -99,7 +101,7 @@ func TestNodeThatIsSilentForALeaseIsLost(t *testing.T) {
 	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "has declared the node dead: it sent no heartbeat") {
 		t.Errorf("a heartbeat of a dead node: %v", err)
 	}
-	r.check(start.Add(lease + lease/checksPerLease))
+	r.check(start.Add(testLease + testLease/checksPerLease))
 	if n := len(r.Loads().GetLoads()); n != 1 {
 		t.Errorf("%d nodes have loads", n)
 	}
@@ -113,7 +115,7 @@ func TestNodeWithoutAnyHeartbeatIsLostAndReportsNoLoad(t *testing.T) {
 	for _, c := range []struct {
 		at   time.Duration
 		lost int
-	}{{0, 0}, {lease / 2, 0}, {lease, 0}, {lease + time.Second, 1}} {
+	}{{0, 0}, {testLease / 2, 0}, {testLease, 0}, {testLease + time.Second, 1}} {
 		if lost := r.check(start.Add(c.at)); len(lost) != c.lost {
 			t.Errorf("after %v: %v", c.at, lost)
 		}
@@ -133,7 +135,7 @@ func TestServerThatWasStoppedWaitsALeaseBeforeItJudges(t *testing.T) {
 	for _, c := range []struct {
 		at   time.Duration
 		lost int
-	}{{time.Hour, 0}, {time.Hour + lease/2, 0}, {time.Hour + lease, 0}, {time.Hour + lease + time.Second, 1}} {
+	}{{time.Hour, 0}, {time.Hour + testLease/2, 0}, {time.Hour + testLease, 0}, {time.Hour + testLease + time.Second, 1}} {
 		if lost := r.check(start.Add(c.at)); len(lost) != c.lost {
 			t.Errorf("after %v: %v", c.at, lost)
 		}
@@ -224,5 +226,25 @@ func TestNewNodeCanRunWorkBeforeItsFirstHeartbeat(t *testing.T) {
 		Bundles: []*mobulav1.BundleDemand{{Demand: cpus(4)}, {Demand: cpus(4)}}, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
 	}); err != nil || got.GetNever() {
 		t.Errorf("two bundles can never be placed: %v, error %v", got, err)
+	}
+}
+
+func TestEveryLeaderWaitsForTheLeaseInTheRecord(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.register(1, 1)
+	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{
+		Ref: ref(2, 1), Labels: []*mobulav1.NodeLabel{{Name: lease.Label, Value: "1m0s"}},
+	}}})
+	start := time.Now()
+	for at := time.Duration(0); at < 2*time.Minute; at += time.Second {
+		if lost := len(r.check(start.Add(at))); (lost > 0) != (at > testLease) || (lost > 1) != (at > time.Minute+lease.Margin) {
+			t.Fatalf("after %v, %d nodes are lost", at, lost)
+		}
+	}
+	for n, want := range map[int]bool{1: true, 2: false, 3: true} {
+		if got := r.MayIgnoreLeases(&mobulav1.ServerRecord{Name: id.Node(ref(n, 1).GetNodeId()).String()}); got != want {
+			t.Errorf("the server of node %d may ignore leases: %v", n, got)
+		}
 	}
 }

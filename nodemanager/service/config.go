@@ -35,6 +35,9 @@ type Config struct {
 	// HeartbeatInterval is the time between the heartbeats of the cluster's nodes. If it is 0, nodes send none, and this node restarts the
 	// actors of a lost peer without fencing that peer.
 	HeartbeatInterval time.Duration
+	// ExtraLease is the time by which the node's lease exceeds the shortest lease. It is added to each timeout that must outlast an outage,
+	// or that waits until a node is declared dead.
+	ExtraLease time.Duration
 	// Persistent says that the node's directory, and the control plane's data if this node has it, are used again after a restart.
 	Persistent bool
 	// ClusterID is the same on all nodes of a cluster. It is nil outside a cluster.

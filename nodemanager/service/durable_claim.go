@@ -66,7 +66,7 @@ func (da *durableActors) claimAllOwnerless() {
 
 // claimOnce is one attempt of claimAllOwnerless. It returns only errors of the control plane.
 func (da *durableActors) claimOnce(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout+da.cfg.ExtraLease)
 	defer cancel()
 	if err := errors.Join(da.recorder.Flush(ctx), da.detachedGroups.claimOwnerless(ctx)); err != nil { // After the flush, this node is registered.
 		return err

@@ -29,10 +29,11 @@ const (
 // two nodes may only be cut off from each other. So the owner of the actors fences the link. It writes a key that asks the peer to stop
 // them. The peer watches for such keys, stops the actors, waits for their processes to exit, and deletes the key.
 //
-// A fence is complete in three cases:
+// A fence is complete in two cases:
 //   - The peer has deleted the key.
-//   - The control plane has declared the peer dead. The peer's lease has expired by then, so its workers have been killed.
-//   - The peer has missed a heartbeat, and its machine refuses connections to its port. Its process has exited, and its workers with it.
+//   - The control plane has declared the peer dead. Either the peer's lease has expired, or its guard has reported that its workers are gone.
+//
+// A refused connection completes no fence, because a firewall or a proxy can refuse connections to a node that still runs.
 //
 // Invariant: the constructor of a next incarnation is not scheduled before the fence of the previous incarnation's link is complete. The
 // exception is a peer of an earlier version, which cannot be fenced.
@@ -134,7 +135,7 @@ func (fe *fencer) await(ctx context.Context, l *link) error {
 
 // awaitPeer writes the key of a fence, and waits until the fence is complete. It returns false if ctx ends first.
 func (fe *fencer) awaitPeer(ctx context.Context, l *link, name string) bool {
-	lost, key := time.Now(), &fenceKey{name: name}
+	key := &fenceKey{name: name}
 	for retry := backoff.New(fencePause, fencePauseMax); ; {
 		var seen fenceKey
 		fe.loop.locked(func() { seen = *key })
@@ -142,7 +143,7 @@ func (fe *fencer) awaitPeer(ctx context.Context, l *link, name string) bool {
 			useReserve := seen.refusals > 0 && fe.serversHaveReserve(ctx)
 			fe.loop.locked(func() { fe.write(l, key, useReserve) })
 		}
-		if seen.written && fe.isConfirmed(ctx, name) || fe.isGone(ctx, l, lost) {
+		if seen.written && fe.isConfirmed(ctx, name) || fe.isDead(ctx, l) {
 			return true
 		}
 		if !retry.Wait(ctx) {
@@ -186,14 +187,21 @@ func (fe *fencer) isConfirmed(ctx context.Context, name string) bool {
 	return err == nil && key == nil
 }
 
-// isGone reports whether the peer of a link, which closed at the given time, is known to run nothing any more.
-func (fe *fencer) isGone(ctx context.Context, l *link, lost time.Time) bool {
-	calls, cancel := context.WithTimeout(ctx, fenceCallTimeout)
+// isDead reports whether the peer of a link is known to run nothing any more.
+func (fe *fencer) isDead(ctx context.Context, l *link) bool {
+	ctx, cancel := context.WithTimeout(ctx, fenceCallTimeout)
 	defer cancel()
-	found, err := readRecord(calls, fe.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: l.node[:]})
-	if err == nil && (found.GetNode() == nil || found.GetNode().GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD) {
+	found, err := readRecord(ctx, fe.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: l.node[:]})
+	return err == nil && (found.GetNode() == nil || found.GetNode().GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD)
+}
+
+// seemsGone reports whether the peer of a link, which closed at the given time, is dead or has probably exited.
+func (fe *fencer) seemsGone(ctx context.Context, l *link, lost time.Time) bool {
+	if fe.isDead(ctx, l) {
 		return true
 	}
+	calls, cancel := context.WithTimeout(ctx, fenceCallTimeout)
+	defer cancel()
 	silent := time.Since(lost) // This is all that is known if the control plane has no leader, or a new one.
 	loads, _ := fe.cfg.ControlPlane.GetLoads(calls, new(mobulav1.GetLoadsRequest))
 	for _, load := range loads.GetLoads() {
@@ -218,10 +226,10 @@ func (fe *fencer) isGone(ctx context.Context, l *link, lost time.Time) bool {
 func (fe *fencer) afterOwnerIsGone(a *actor, record func()) bool {
 	l, lost := a.creation.from.link, time.Now()
 	return l.fenceable && fe.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(fe.ctx, ownerWait)
+		ctx, cancel := context.WithTimeout(fe.ctx, ownerWait+fe.cfg.ExtraLease)
 		defer cancel()
 		fenced := false
-		for retry := backoff.New(fencePauseMax, fenceCallTimeout); !fenced && !fe.isGone(ctx, l, lost) && retry.Wait(ctx); {
+		for retry := backoff.New(fencePauseMax, fenceCallTimeout); !fenced && !fe.seemsGone(ctx, l, lost) && retry.Wait(ctx); {
 			fe.loop.locked(func() { fenced = a.deathRecordedByPeer })
 		}
 		fe.loop.locked(func() {

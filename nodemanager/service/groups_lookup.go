@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
@@ -212,7 +213,7 @@ func (pg *placementGroups) ownedHere(group []byte) bool {
 // answer, that starts another search, unless the tasks can go to the driver's node instead.
 func (pg *placementGroups) searchOwnerFor(t *template, group []byte) {
 	pg.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(pg.ctx, queryTimeout)
+		ctx, cancel := context.WithTimeout(backoff.UntilDeadline(pg.ctx), queryTimeout+pg.cfg.ExtraLease)
 		defer cancel()
 		_, err := pg.search.findOwner(ctx, t.job, group)
 		pg.loop.locked(func() {

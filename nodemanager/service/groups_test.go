@@ -273,9 +273,9 @@ func TestAChangeOfReservationsTriggersAHeartbeat(t *testing.T) {
 	if e != nil {
 		t.Fatal(e)
 	}
-	d.wait(w.n.Reserved(), "no heartbeat is triggered when a group reserves its resources")
+	d.wait(w.n.Membership().Reserved(), "no heartbeat is triggered when a group reserves its resources")
 	d.ungroup(gid)
-	d.wait(w.n.Reserved(), "no heartbeat is triggered when a group frees its resources")
+	d.wait(w.n.Membership().Reserved(), "no heartbeat is triggered when a group frees its resources")
 	d.goodbye()
 	w.quiescent()
 }

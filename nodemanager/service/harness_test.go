@@ -367,6 +367,9 @@ func (*procs) Forget(id.Job) {}
 // Preload implements processes.
 func (p *procs) Preload(s workerpool.Spec) { p.preloads = append(p.preloads, s.Preload[envPreload]) }
 
+// SetExitNotice implements processes.
+func (*procs) SetExitNotice(string, []string) {}
+
 // Lease implements processes.
 func (*procs) Lease(time.Duration) func() { return func() {} }
 

@@ -210,16 +210,10 @@ func (n *Node) Close() error {
 	return errors.Join(err, n.locations.close(), n.overflow.close(), n.artifacts.Close())
 }
 
-// Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a worker.
-func (n *Node) Load() (free []*mobulav1.Quantity, queued uint32) {
-	n.loop.lock()
-	defer n.loop.unlock()
-	return n.status.load()
+// Membership returns what the node offers to the sender of its heartbeats.
+func (n *Node) Membership() Membership {
+	return Membership{loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer}
 }
-
-// Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, and after a placement group
-// has reserved or released resources here. The control plane sets capacity aside for a group until it gets the node's next heartbeat.
-func (n *Node) Reserved() <-chan struct{} { return n.status.heartbeatSignal() }
 
 // ServeNode serves a connection from another node until it closes.
 func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
@@ -234,10 +228,6 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 		return errors.Join(fmt.Errorf("a node does not speak %q", protocol), nc.Close())
 	}
 }
-
-// Lease returns a function that grants or renews the workers' lease. The lease expires d after the call of Lease. The workers are then
-// killed, even if this process is suspended.
-func (n *Node) Lease(d time.Duration) (renew func()) { return n.workers.lease(d) }
 
 // startBackoffMax limits the pool's pause after a worker has failed to start. The scheduler paces such attempts itself, and gives up after a few.
 // With the pool's full backoff of up to 30 s, tasks would learn only after minutes that they cannot run.

@@ -225,7 +225,8 @@ func (pl *peerLinks) attach(s *session, l *link, j *job) {
 	s.link, s.job, l.session, l.job = l, j, s, j
 	s.readsFiles, s.unpins, s.flow.mayPushBytes = true, true, 1<<62
 	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, creditCount
-	l.bytes = pl.transferClient(l.node, l.address)
+	// Reads from other nodes fail early, and then fall back to this client. It is closed with its link.
+	l.bytes = pl.transferClientWith(l.node, l.address, transfer.Config{Outage: pl.cfg.ExtraLease})
 	close(l.opened)
 	pl.storage.openSession(s)
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
@@ -78,7 +79,7 @@ func (qs *queryServer) answerLater(s *session, q *mobulav1.Query, r *mobulav1.Re
 
 // answer answers a query, and returns the session's next waiting query or nil. The caller must not hold the lock.
 func (qs *queryServer) answer(s *session, x *pendingQuery) (next *pendingQuery) {
-	ctx, cancel := context.WithTimeout(qs.ctx, qs.limits.answer)
+	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(qs.ctx), qs.limits.answer)
 	defer cancel()
 	r, err := x.reply, x.find(ctx)
 	qs.loop.locked(func() {

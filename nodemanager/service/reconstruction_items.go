@@ -24,7 +24,7 @@ func (rs *reconstructor) limitWait(x *item) {
 	if !t.HasYielded(index) {
 		return
 	}
-	time.AfterFunc(lostItemTimeout, func() {
+	time.AfterFunc(lostItemTimeout+rs.cfg.ExtraLease, func() {
 		rs.loop.locked(func() {
 			if !rs.loop.closing() && t.HasYielded(index) {
 				rs.failItem(x)

@@ -83,7 +83,7 @@ func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Repl
 // readActor returns the control plane's record of the actor that a lookup names, or nil. awaitsClaim says that the actor is dead, and that
 // any node may restart it.
 func (ar *actorResolver) readActor(q *mobulav1.GetActor) (aid id.Actor, record *mobulav1.ActorRecord, awaitsClaim bool, err error) {
-	ctx, cancel := context.WithTimeout(ar.ctx, ar.limits.answer)
+	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(ar.ctx), ar.limits.answer)
 	defer cancel()
 	if err := ar.recorder.Flush(ctx); err != nil { // After that, new actors have their names, and dead actors have freed theirs.
 		return aid, nil, false, err

@@ -24,7 +24,7 @@ const (
 func (ar *actorResolver) reresolve(o *ownership.Object, j *job, lost id.Node, done func()) {
 	s := ar.loop.internalSession(j)
 	ar.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(ar.ctx, reresolveTimeout)
+		ctx, cancel := context.WithTimeout(ar.ctx, reresolveTimeout+ar.cfg.ExtraLease)
 		defer cancel()
 		for wanted := true; wanted && ctx.Err() == nil && ar.reresolveOnce(ctx, s, o.ID.Task(), lost); {
 			select {

@@ -76,14 +76,14 @@ type limits struct {
 
 // newLimits returns the limits of a node.
 func newLimits(cfg Config) limits {
-	answer := queryTimeout
+	answer := queryTimeout + cfg.ExtraLease
 	if cfg.Network == nil && !cfg.Persistent {
 		answer = localQueryTimeout
 	}
 	l := limits{
 		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000, backlog: backlogMax,
 		claim: answer, answer: answer, refusal: refusalLifetime, cancel: cancelGrace, interrupt: interruptGrace, lost: lostGrace,
-		barrier: barrierTimeout, transfer: transferTimeout, reserve: reserveTimeout, spread: spreadWait, waitCheck: waitCheckInterval,
+		barrier: barrierTimeout, transfer: transferTimeout + cfg.ExtraLease, reserve: reserveTimeout, spread: spreadWait, waitCheck: waitCheckInterval,
 		hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,
 	}
 	if cfg.adjustLimits != nil {
@@ -169,9 +169,13 @@ func newSeed() ownership.Seed {
 
 // transferClient returns a client that pulls bytes from another node.
 func (sh *shared) transferClient(node id.Node, address string) *transfer.Client {
+	return sh.transferClientWith(node, address, transfer.Config{})
+}
+
+func (sh *shared) transferClientWith(node id.Node, address string, cfg transfer.Config) *transfer.Client {
 	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
 		return sh.cfg.Network.Dial(ctx, node, address, ProtocolBulk)
-	}, transfer.Config{})
+	}, cfg)
 }
 
 // stateDialer returns the function that connects to the state API of a peer, or nil if the node is not in a cluster.

@@ -103,7 +103,7 @@ func (ow *ownerTransfers) begin(l *link, lost *session, cause *mobulav1.ErrorVal
 	}
 	ow.loop.applyLifecycleEffects()
 	ow.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(ow.ctx, ow.limits.transfer)
+		ctx, cancel := context.WithTimeout(backoff.UntilDeadline(ow.ctx), ow.limits.transfer)
 		defer cancel()
 		records, err := ow.loadRecords(ctx, x, wanted)
 		if err != nil && ow.ctx.Err() == nil {

@@ -214,8 +214,13 @@ func (wt *workerTable) forgetJob(j *job) {
 // closePool stops all processes and waits for them.
 func (wt *workerTable) closePool() error { return wt.pool.Close() }
 
-// lease implements Node.Lease.
+// lease implements Membership.Lease.
 func (wt *workerTable) lease(d time.Duration) (renew func()) { return wt.pool.Lease(d) }
+
+// setExitNotice implements Membership.SetExitNotice.
+func (wt *workerTable) setExitNotice(token string, servers []string) {
+	wt.pool.SetExitNotice(token, servers)
+}
 
 // startError returns the error of a task for which no worker could be started.
 func (wt *workerTable) startError(t *task) *mobulav1.ErrorValue {

@@ -38,6 +38,8 @@ type processes interface {
 	Forget(job id.Job)
 	Preload(spec workerpool.Spec)
 	Lease(d time.Duration) (renew func())
+	// SetExitNotice is workerpool.Pool.SetExitNotice.
+	SetExitNotice(token string, servers []string)
 	Output(ctx context.Context, path string, args ...string) ([]byte, error)
 	Close() error
 }

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/backoff"
@@ -27,6 +29,8 @@ type Config struct {
 	Connections int
 	// IdleAfter is how long an unused connection is kept; 0 means 30 seconds.
 	IdleAfter time.Duration
+	// Outage is how long a request is repeated after the remote node has first been silent or unreachable. Such attempts do not count as failures.
+	Outage time.Duration
 }
 
 func (c Config) withDefaults() Config {
@@ -111,6 +115,7 @@ func (c *Client) begin(ctx context.Context) (_ context.Context, end func()) {
 // withConn calls do with a connection. If the connection breaks, it retries with another one, up to failuresMax attempts. needed is ctx
 // or a context derived from it. If only needed is cancelled, withConn starts nothing new and returns nil.
 func (c *Client) withConn(ctx, needed context.Context, do func(*conn) error) error {
+	var silent outage
 	for failures := 0; ; {
 		select {
 		case c.slots <- struct{}{}:
@@ -127,6 +132,9 @@ func (c *Client) withConn(ctx, needed context.Context, do func(*conn) error) err
 			return nil
 		case needed.Err() != nil:
 			return context.Cause(ctx)
+		case silent.tolerates(err, c.cfg.Outage):
+			pause(needed, pauseMax)
+			continue
 		case !errors.As(err, &broken):
 			return err
 		case stale: // not counted as a failure, because the number of idle connections is bounded
@@ -139,6 +147,23 @@ func (c *Client) withConn(ctx, needed context.Context, do func(*conn) error) err
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// outage is the period since a request first got no answer.
+type outage struct{ since time.Time }
+
+// tolerates reports whether an error may be due to an outage that has lasted for less than limit.
+func (o *outage) tolerates(err error, limit time.Duration) bool {
+	for _, silent := range []error{ErrStalled, context.DeadlineExceeded, os.ErrDeadlineExceeded, syscall.ETIMEDOUT, syscall.EHOSTUNREACH, syscall.ENETUNREACH} {
+		if !errors.Is(err, silent) {
+			continue
+		}
+		if o.since.IsZero() {
+			o.since = time.Now()
+		}
+		return time.Since(o.since) < limit
+	}
+	return false
 }
 
 // wait waits for a slot, and reports whether it got one.

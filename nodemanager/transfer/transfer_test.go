@@ -331,3 +331,23 @@ func TestConnectionsAreBounded(t *testing.T) {
 		t.Errorf("%d connections were open at a time, want 3 at most", most)
 	}
 }
+
+func TestARequestOutlastsAnOutageUpToItsLimit(t *testing.T) {
+	t.Parallel()
+	for outage, want := range map[time.Duration]error{20 * time.Second: nil, time.Minute: ErrStalled} {
+		synctest.Test(t, func(t *testing.T) {
+			began, value := time.Now(), noise(1, 8)
+			c, _ := pipe(func(nc net.Conn) {
+				if time.Since(began) < outage {
+					_, _ = io.Copy(io.Discard, nc)
+				}
+				_ = Serve(nc, has(map[byte][]byte{0: value}))
+			}, Config{Outage: 25 * time.Second})
+			defer c.Close() //nolint:errcheck // it returns none
+			got := make([]byte, len(value))
+			if err := c.Fetch(t.Context(), object(0), got); !errors.Is(err, want) || err == nil && !bytes.Equal(got, value) {
+				t.Errorf("after an outage of %v: %v, %v", outage, got, err)
+			}
+		})
+	}
+}

@@ -46,6 +46,7 @@ type guardLink struct {
 	groups  map[int]bool      // guarded by mu
 	leased  bool              // the workers have a lease; guarded by mu
 	until   guard.Moment      // when the lease expires; guarded by mu
+	notice  []byte            // the last guard.NoticeRecord, or nil; guarded by mu
 	starter *takeover.Starter // nil while there is no guard; guarded by mu
 	pid     int               // guarded by mu
 }
@@ -92,6 +93,17 @@ func (g *guardLink) lease(until guard.Moment) {
 	g.send(guard.Lease, int(until))
 }
 
+// SetExitNotice makes the guard send a token to some servers if this process dies, once all workers are gone. Close cancels that. It has no
+// effect without Config.OwnProcess.
+func (p *Pool) SetExitNotice(token string, servers []string) {
+	if g := p.guard; g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.notice = guard.NoticeRecord(token, servers)
+		g.write(g.notice)
+	}
+}
+
 // awaitLease blocks for as long as the workers' lease is expired.
 func (g *guardLink) awaitLease(ctx context.Context) error {
 	lapsed := func() bool {
@@ -109,15 +121,20 @@ func (g *guardLink) awaitLease(ctx context.Context) error {
 	return nil
 }
 
-// send writes records to the guard. A guard that does not read them is killed and restarted. mu must be held.
+// send writes one record for each group. mu must be held.
 func (g *guardLink) send(op byte, groups ...int) {
-	if g.starter == nil {
-		return
-	}
 	var records []byte
 	for _, group := range groups {
 		r := guard.Record(op, group)
 		records = append(records, r[:]...)
+	}
+	g.write(records)
+}
+
+// write writes records to the guard. A guard that does not read them is killed and restarted. mu must be held.
+func (g *guardLink) write(records []byte) {
+	if g.starter == nil || len(records) == 0 {
+		return
 	}
 	if err := writeWithin(g.starter.Conn(), records, guardWriteLimit); err != nil && g.pid != 0 {
 		_ = unix.Kill(g.pid, unix.SIGKILL) // run notices the exit.
@@ -237,6 +254,7 @@ func (g *guardLink) start() (int, *takeover.Starter, error) {
 	if g.leased {
 		g.send(guard.Lease, int(g.until))
 	}
+	g.write(g.notice)
 	return pid, starter, nil
 }
 
@@ -253,7 +271,8 @@ func (g *guardLink) close(deadline time.Time) {
 	g.closeOnce.Do(func() { close(g.closed) })
 	g.mu.Lock()
 	if g.starter != nil {
-		_ = g.starter.Conn().CloseWrite() // If this fails, the guard has exited.
+		g.write(guard.NoticeRecord("", nil)) // The node reports its own shutdown.
+		_ = g.starter.Conn().CloseWrite()    // If this fails, the guard has exited.
 	}
 	g.mu.Unlock()
 	select {

@@ -297,7 +297,7 @@ func (g *fileGroup) checkLabels() error {
 
 // checkFlags refuses the flags of "mobula join" that would make a node differ from its group, or that the autoscaler cannot manage.
 func (g *fileGroup) checkFlags() error {
-	refused := []string{"--control", "--cpus", "--detach", "--dir", "--gpus", "--labels", "--memory", "--num-cpus", "--num-gpus", "--resource", "--token"}
+	refused := []string{"--control", "--cpus", "--detach", "--dir", "--gpus", "--labels", "--memory", "--num-cpus", "--num-gpus", "--rejoin-timeout", "--resource", "--token"}
 	for _, flag := range g.Flags {
 		name, _, _ := strings.Cut(flag, "=")
 		if !strings.HasPrefix(name, "--") {

@@ -141,6 +141,7 @@ func (l *launcher) joinCommand(e *entry, g *fileGroup, t ticket) []string {
 	args := []string{
 		l.program, "join", t.servers, "--dir=" + filepath.Join(e.NodeDir, e.Name), "--cpus=" + formatNumber(*g.CPUs), "--gpus=" + strconv.Itoa(int(g.GPUs)),
 		"--drain-timeout=" + preemptionDrain, "--labels=" + instanceLabel + "=" + e.Name, "--labels=" + groupLabel + "=" + g.Name,
+		"--rejoin-timeout=0", // The autoscaler replaces a lost node, and an instance must not outlast its cluster.
 	}
 	if bytes := g.declared.Resources["memory"]; bytes > 0 {
 		args = append(args, "--memory="+strconv.FormatInt(bytes, 10))

@@ -83,7 +83,7 @@ groups:
 	}
 	instance := instancesOf(t, p, 1)[0]
 	want := strings.NewReplacer("NAME", instance.Name, "DIR", dir).Replace("join head:1 --dir=DIR/NAME --cpus=1.5 --gpus=0 --drain-timeout=25s " +
-		"--labels=mobula.dev/instance=NAME --labels=ray.io/node-group=g --memory=1073741824 --resource=disk=2 --labels=zone=a " +
+		"--labels=mobula.dev/instance=NAME --labels=ray.io/node-group=g --rejoin-timeout=0 --memory=1073741824 --resource=disk=2 --labels=zone=a " +
 		"--spill-dir=it's $(here); {name} " + fakeToken + " 2 1024\n")
 	if got := readFile(t, filepath.Join(dir, instance.Name)); got != want {
 		t.Errorf("the node was started with\n%swant\n%s", got, want)

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 		binary, _, err = fixture.Binary(scratch)
 	}
 	code := 1
-	if err = errors.Join(err, fixture.LengthenLease()); err == nil {
+	if err = errors.Join(err, fixture.ShortenLeaseOfLongTests()); err == nil {
 		code = m.Run()
 	}
 	if err := errors.Join(err, os.RemoveAll(scratch)); err != nil {

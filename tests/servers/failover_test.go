@@ -116,7 +116,6 @@ func (n *node) hearsOf(other *node, after time.Time) {
 
 func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	t.Parallel()
-	withModestLease(t)
 	first := newNode(t, "up", "--shards=2").start()
 	p := startProgram(t, first) // its members hear of the other servers later
 	put(p.ctx, t, "before")
@@ -178,7 +177,7 @@ func TestMemberEndsWhenTheServersStayAway(t *testing.T) {
 	t.Parallel()
 	long(t, "a lease takes five seconds")
 	all := startServers(t, 3)
-	member := all[0].joiner("--outage-timeout=3s").start()
+	member := all[0].joiner("--outage-timeout=3s", "--rejoin-timeout=0").start()
 	ctx := member.open()
 	all[0].Kill()
 	put(ctx, t, "it has failed over")

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 		binary, _, err = fixture.Binary(scratch)
 	}
 	if err == nil { // The nodes register here, where the programs of other tests and of the user do not find them.
-		err = errors.Join(os.Setenv("XDG_STATE_HOME", scratch), fixture.LengthenLease())
+		err = errors.Join(os.Setenv("XDG_STATE_HOME", scratch), fixture.ShortenLeaseOfLongTests())
 	}
 	code := 0
 	if err == nil {
@@ -65,7 +65,7 @@ const modestLease = 11 * time.Second
 // modest has the tests that called withModestLease as its keys.
 var modest sync.Map
 
-// withModestLease gives a test's nodes modestLease under -short. The long tests keep the usual lease, which is shorter.
+// withModestLease gives a test's nodes modestLease under -short. The long tests have fixture.ShortLease.
 func withModestLease(t *testing.T) {
 	t.Helper()
 	modest.Store(t, true)

@@ -52,6 +52,7 @@ hosts-test: python typescript .venv-libraries/built ## Run the tests on separate
 .PHONY: upgrade-test
 upgrade-test: python ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.
 	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/test_random_programs.py); done
+	@$(call upgrade-from,$(PREVIOUS)) tests/test_lease_versions.py
 
 .PHONY: collector-test
 collector-test: $(GO_TEST_NEEDS) .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector.
@@ -120,7 +121,7 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients test_gvisor.py test_node_limits.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients test_gvisor.py test_lease_versions.py test_node_limits.py test_random_programs.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.

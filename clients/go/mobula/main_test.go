@@ -26,7 +26,7 @@ var address string
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	check(os.Setenv(fixture.LeaseVariable, fixture.LongLease))
+	check(os.Unsetenv(fixture.LeaseVariable))
 	dir := setUpLanguages()
 	nodes := must(cluster.Start(context.Background(),
 		cluster.Node{CPUs: 2, Labels: map[string]string{"zone": "a"}},

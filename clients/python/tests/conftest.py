@@ -54,7 +54,7 @@ if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "usual_lease: waits until a node's lease expires, so its nodes keep the usual lease of five seconds")
+    config.addinivalue_line("markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -82,19 +82,19 @@ def _small_collections() -> None:
 
 def _set_lease(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("MOBULA_TEST_LEASE", "" if request.node.get_closest_marker("usual_lease") else "30s")
+        patch.setenv("MOBULA_LEASE", "5s" if request.node.get_closest_marker("short_lease") else "")
         yield
 
 
 @pytest.fixture(autouse=True, scope="module")
 def _lease_of_module(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Gives the nodes a lease that outlasts a stall of a busy machine, unless the module has the mark usual_lease."""
+    """Keeps the default lease, which outlasts a stall of a busy machine, unless the module has the mark short_lease."""
     yield from _set_lease(request)
 
 
 @pytest.fixture(autouse=True)
 def _lease_of_test(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Applies the mark of a single test. All nodes of a cluster need the same lease, so mark the module if its tests share a cluster."""
+    """Applies the mark of a single test. Members learn the lease from their head, so mark the module if its tests share a cluster."""
     yield from _set_lease(request)
 
 

@@ -97,7 +97,7 @@ def test_half_of_the_hooks_is_refused():
         mobula.get(Half.remote().ping.remote())
 
 
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_the_state_survives_the_loss_of_its_node():
     mobula.shutdown()
     cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})

@@ -46,7 +46,7 @@ def cluster(binary):
 
 
 @pytest.mark.parametrize("graceful", [False, True])
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_the_node_of_their_driver_is_lost(cluster, graceful):
     driver_node = cluster.add_node()
     cluster.add_node(resources={"far": 1})

@@ -59,7 +59,7 @@ def has_exited(pid: int) -> bool:
 
 @pytest.mark.parametrize(
     ("loss", "ending"),
-    [("drain", "driver exits"), pytest.param("kill", "node of the driver is killed", marks=[pytest.mark.slow, pytest.mark.usual_lease])],
+    [("drain", "driver exits"), pytest.param("kill", "node of the driver is killed", marks=[pytest.mark.slow, pytest.mark.short_lease])],
 )
 def test_actors_and_tasks_outlive_the_intermediate_node(cluster: Cluster, tmp_path: Path, loss: str, ending: str) -> None:
     assert cluster.head_node is not None

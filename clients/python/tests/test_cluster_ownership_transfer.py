@@ -16,7 +16,7 @@ FAR = {"num_cpus": 0, "resources": {"far": 0.25}}
 RESTARTABLE = {"max_restarts": -1, "max_task_retries": -1}
 LARGE = 200_000
 
-pytestmark = pytest.mark.usual_lease
+pytestmark = pytest.mark.short_lease
 
 
 def get(refs):

@@ -99,7 +99,7 @@ def test_a_restored_cluster_restarts_detached_actors_only_on_request(group, tmp_
         shutil.rmtree(new.directory)
 
 
-@pytest.mark.parametrize("how", ["drain", pytest.param("kill", marks=[pytest.mark.slow, pytest.mark.usual_lease])])
+@pytest.mark.parametrize("how", ["drain", pytest.param("kill", marks=[pytest.mark.slow, pytest.mark.short_lease])])
 def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, binary, tmp_path, how):
     creator = cluster.add_node(num_cpus=1)
     far = cluster.add_node(num_cpus=1, resources={"far": 1})
@@ -119,7 +119,7 @@ def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, b
     assert placement_group([{"far": 1}]).wait(120)
 
 
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_streams_with_back_pressure_resume_after_their_node_is_lost(cluster):
     first = cluster.add_node(num_cpus=2, resources={"spot": 2})
     cluster.connect()

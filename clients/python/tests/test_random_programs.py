@@ -26,7 +26,7 @@ _EARLIER_LACKS = (*FAULTS, *OPTIONAL, "nested_actor", "restart")
 _CHECKED_SEEDS = (1, 2, 3)
 """The seeds that ``make check`` runs, as one job."""
 
-pytestmark = [pytest.mark.usual_lease, pytest.mark.timeout(1200, method="thread")]  # A round uses the alarm signal itself.
+pytestmark = [pytest.mark.short_lease, pytest.mark.timeout(1200, method="thread")]  # A round uses the alarm signal itself.
 
 
 @contextmanager

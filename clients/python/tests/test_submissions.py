@@ -544,7 +544,7 @@ def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) 
 
 
 @pytest.mark.slow
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_or_accepted_them(binary: str, tmp_path: Path) -> None:
     with nodes(binary) as group:
         first = group.start("a", "up", "--listen", "127.0.0.1", "--resource", "a=1")

@@ -34,9 +34,9 @@ def test_a_timeout_describes_the_last_state() -> None:
         eventually(lambda: polls.append(1), lambda: f"more than {len(polls)} poll", seconds=0)
 
 
-@pytest.mark.parametrize("lease", ["30s", pytest.param("", marks=pytest.mark.usual_lease)])
-def test_the_lease_is_long_unless_a_test_asks_for_the_usual_one(lease: str) -> None:
-    assert os.environ["MOBULA_TEST_LEASE"] == lease
+@pytest.mark.parametrize("lease", ["", pytest.param("5s", marks=pytest.mark.short_lease)])
+def test_the_lease_is_long_unless_a_test_asks_for_a_short_one(lease: str) -> None:
+    assert os.environ["MOBULA_LEASE"] == lease
 
 
 def test_a_failure_shows_the_logs_of_the_nodes(binary: str, capsys: pytest.CaptureFixture[str]) -> None:

@@ -12,12 +12,12 @@ import { promisify } from "node:util";
 
 const REPORTED_CHARACTERS = 20_000;
 
-// Every node that this process starts gets a lease that outlasts a stall of a busy machine.
-process.env.MOBULA_TEST_LEASE = "30s";
+// Clusters keep the default lease, which outlasts a stall of a busy machine.
+process.env.MOBULA_LEASE = "";
 
-/** Restores the lease of five seconds. A file whose tests wait until a lease expires calls it before it starts a node. */
-export function keepUsualLease(): void {
-  process.env.MOBULA_TEST_LEASE = "";
+/** Sets a lease of five seconds. A file whose tests wait until a lease expires calls it before it starts a node. */
+export function useShortLease(): void {
+  process.env.MOBULA_LEASE = "5s";
 }
 
 type Truthy<T> = Exclude<NonNullable<T>, false>;

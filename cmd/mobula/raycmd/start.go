@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/raynode"
+	"github.com/mobula-dev/mobula/cmd/mobula/leaseflags"
 	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
@@ -57,17 +58,20 @@ func newStart(program Program) *cobra.Command {
 	f.Uint16Var(&c.port, "port", raynode.DefaultPort, "`port` on which the head listens for other nodes; 0 picks a free port")
 	f.StringVar(&c.address, "address", "", "`host:port` of the head to join, or auto for the cluster of this machine's node")
 	f.BoolVar(&c.block, "block", false, "run the node in the foreground; the exit status is 0 after a stop, and 1 after a failure")
-	f.DurationVar(&c.rejoinTimeout, "rejoin-timeout", 10*time.Minute, "how long a member waits for a head that it has lost; with 0 it exits")
+	leaseflags.AddRejoinTimeout(cmd)
 	c.register(cmd)
 	return cmd
 }
 
-func (c *startCommand) run(cmd *cobra.Command, program Program) error {
-	switch {
-	case c.head == (c.address != ""):
+func (c *startCommand) run(cmd *cobra.Command, program Program) (err error) {
+	if c.head == (c.address != "") {
 		return usage(cmd, errors.New("give either --head, or --address with the address of a head"))
-	case c.rejoinTimeout < 0:
-		return usage(cmd, fmt.Errorf("--rejoin-timeout %v is negative", c.rejoinTimeout))
+	}
+	if _, err := leaseflags.Lease(cmd, c.head); err != nil {
+		return usage(cmd, err)
+	}
+	if c.rejoinTimeout, err = leaseflags.RejoinTimeout(cmd); err != nil {
+		return usage(cmd, err)
 	}
 	l, err := newLaunch(cmd, program, &c.nodeFlags, c.ip)
 	if err != nil {
@@ -124,6 +128,9 @@ func newLaunch(cmd *cobra.Command, program Program, flags *nodeFlags, ip string)
 		return nil, usage(cmd, err)
 	}
 	if l.cfg.DrainTimeout, err = termination.DrainTimeout(cmd); err != nil {
+		return nil, usage(cmd, err)
+	}
+	if l.cfg.Node.Lease, err = leaseflags.Lease(cmd, true); err != nil { // All nodes of symmetric-run have the flags of the head.
 		return nil, usage(cmd, err)
 	}
 	l.cfg.Node.Build, l.cfg.Password, l.cfg.JoinTimeout = program.Version, flags.usablePassword(), flags.joinTimeout

@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/agent/raynode"
+	"github.com/mobula-dev/mobula/cmd/mobula/leaseflags"
 	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	"github.com/mobula-dev/mobula/internal/raytoken"
 	"github.com/mobula-dev/mobula/services/metrics"
@@ -84,6 +85,7 @@ func (n *nodeFlags) register(cmd *cobra.Command) {
 	f.Uint16Var(&n.metricsPort, "metrics-export-port", 0, "`port` for Prometheus metrics, which need no token (default: no metrics)")
 	f.StringVar(&n.password, "redis-password", "", "the cluster's `secret`, if there is no token")
 	f.DurationVar(&n.joinTimeout, "join-timeout", time.Minute, "how long to wait for the other nodes at the start")
+	leaseflags.AddLease(cmd)
 	termination.AddDrainFlag(cmd)
 	n.http.register(cmd)
 	for _, flag := range ignoredFlags() {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/agent/raynode"
 )
 
@@ -103,7 +104,7 @@ func (c *symmetricCommand) runMember(cmd *cobra.Command, program Program, head r
 	if err == nil {
 		err = l.run(cmd.Context())
 	}
-	if _, lost := errors.AsType[*raynode.LostError](err); lost {
+	if _, lost := errors.AsType[*cluster.LostError](err); lost {
 		return nil
 	}
 	return err

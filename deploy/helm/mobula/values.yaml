@@ -21,6 +21,9 @@ clusterDomain: cluster.local
 # How long a pod that is being deleted may take to move its work away.
 drainTimeoutSeconds: 60
 
+# How long nodes keep their work during an outage. The work of a lost machine is recovered after that time.
+leaseSeconds: 30
+
 servers:
   # Three servers survive the loss of one.
   replicas: 3

@@ -2,13 +2,15 @@
 //
 // The kernel kills the workers of a node manager that dies (their parent-death signal), but not the subprocesses of those workers. The
 // guard is told the process group of every worker, and when its connection ends it kills what is left: those groups, and every process that
-// carries the pool's mark in its environment, which also finds subprocesses that moved to a session of their own. It ends within BoundSweep of its node.
+// carries the pool's mark in its environment, which also finds subprocesses that moved to a session of their own. That takes at most BoundSweep.
+// If nothing is left, the guard then tells the servers of the node's cluster, so that they need not wait for the lease.
 //
 // While the node lives it does nothing, unless that is part of a cluster. Then the workers have a lease, which the node manager renews for as long as the cluster
 // hears of it. A node manager that hangs or is stopped renews nothing, and the guard ends its workers when the lease lapses, before others do their work again, and
 // those that are started while there is none.
 //
 // The node manager writes records of five bytes: Add or Remove and the group's number, or Lease and a Moment, as four bytes, big-endian.
+// A Notice record has a length there, and so many bytes of text follow it.
 package guard
 
 import (
@@ -29,6 +31,8 @@ const (
 	Remove = '-'
 	// Lease is the first byte of a record that says until when the workers may live.
 	Lease = '='
+	// Notice is the first byte of a record that says whom to tell of the node's exit; see NoticeRecord.
+	Notice = '!'
 	// RecordSize is the length of a record in bytes.
 	RecordSize = 5
 	// BoundSweep is how long the guard goes on killing what it finds after its node has ended.
@@ -68,16 +72,19 @@ type Source interface {
 func Serve(records Source, pool string) {
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
 	end := func(groups map[int]bool) { sweep(groups, pool, time.Now().Add(BoundSweep)) }
-	end(follow(records, func(until Moment) bool { return awaitRecord(records, until) }, end))
+	groups, notice := follow(records, func(until Moment) bool { return awaitRecord(records, until) }, end)
+	if sweep(groups, pool, time.Now().Add(BoundSweep)) {
+		deliver(notice)
+	}
 }
 
-// follow returns the groups that were added and not removed when the records ended. It calls lapsed with those that there are when the lease lapses, and again
-// when one is added before it is renewed.
+// follow returns the groups that were added and not removed when the records ended, and the last notice. It calls lapsed with the groups
+// that there are when the lease lapses, and again when one is added before it is renewed.
 //
 // The lease lapses only if arrives reports that no record has arrived by the given moment. A guard that has fallen behind therefore reads all
 // renewals before it judges the lease.
-func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(groups map[int]bool)) map[int]bool {
-	groups := make(map[int]bool)
+func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(groups map[int]bool)) (groups map[int]bool, notice string) {
+	groups = make(map[int]bool)
 	leased, watching, until := false, false, Moment(0)
 	for {
 		if watching && !arrives(until) {
@@ -86,12 +93,14 @@ func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(grou
 		}
 		var r [RecordSize]byte
 		if _, err := io.ReadFull(records, r[:]); err != nil {
-			return groups
+			return groups, notice
 		}
 		op, what := r[0], binary.BigEndian.Uint32(r[1:])
 		switch group := int(int32(what)); {
 		case op == Lease:
 			leased, until = true, Moment(what)
+		case op == Notice:
+			notice = readNotice(records, what)
 		case group <= 1: // Signals to these numbers would reach more than a group.
 		case op == Add && len(groups) < groupsMax:
 			groups[group] = true

@@ -30,7 +30,7 @@ func TestGuardFollowsTheGroupsThatAreLeft(t *testing.T) {
 		}
 		half := Record(Add, 99) // The node died while it wrote.
 		stream = append(stream, half[:rapid.IntRange(0, RecordSize-1).Draw(t, "half")]...)
-		if got := follow(bytes.NewReader(stream), nil, nil); !maps.Equal(got, want) {
+		if got, _ := follow(bytes.NewReader(stream), nil, nil); !maps.Equal(got, want) {
 			t.Errorf("groups = %v, want %v", got, want)
 		}
 	})
@@ -66,7 +66,8 @@ func TestWorkersEndWhileTheyHaveNoLease(t *testing.T) {
 	followed := make(chan map[int]bool)
 	arrives := func(until Moment) bool { return awaitRecord(records, until) }
 	go func() {
-		followed <- follow(records, arrives, func(groups map[int]bool) { ended <- maps.Clone(groups) })
+		left, _ := follow(records, arrives, func(groups map[int]bool) { ended <- maps.Clone(groups) })
+		followed <- left
 	}()
 	say := func(op byte, what int) {
 		r := Record(op, what)
@@ -111,7 +112,8 @@ func FuzzFollow(f *testing.F) {
 	f.Add([]byte("=\x00\x00\x00\x00+\x00\x00\x01\x00"))
 	f.Add([]byte("+\xff\xff\xff\xff+\x00\x00\x00\x01+\x00\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for group := range follow(bytes.NewReader(b), func(Moment) bool { return false }, func(map[int]bool) {}) {
+		groups, _ := follow(bytes.NewReader(b), func(Moment) bool { return false }, func(map[int]bool) {})
+		for group := range groups {
 			if group <= 1 {
 				t.Errorf("group %d would be killed: that is everyone", group)
 			}

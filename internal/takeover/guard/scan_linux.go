@@ -100,8 +100,9 @@ func Mark(pid int, pool string) (worker string, ok bool) {
 	return "", false
 }
 
-// sweep kills until nothing is left to kill. A process that is forking while it is killed may need a second round.
-func sweep(groups map[int]bool, pool string, deadline time.Time) {
+// sweep kills until nothing is left to kill. A process that is forking while it is killed may need a second round. It reports whether all
+// processes are certainly gone.
+func sweep(groups map[int]bool, pool string, deadline time.Time) bool {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for time.Now().Before(deadline) {
@@ -110,17 +111,18 @@ func sweep(groups map[int]bool, pool string, deadline time.Time) {
 		}
 		procs, err := Scan()
 		if err != nil {
-			return // Without /proc the groups are all there is to go by.
+			return false // Without /proc the groups are all there is to go by.
 		}
 		left := leftovers(procs, groups, func(pid int) bool { _, ok := Mark(pid, pool); return ok })
 		if len(left) == 0 {
-			return
+			return true
 		}
 		for _, pid := range left {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // It may have ended since.
 		}
 		<-tick.C
 	}
+	return false
 }
 
 // leftovers returns the live processes that belong to the groups or are marked, and all below them.

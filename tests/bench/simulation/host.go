@@ -142,11 +142,11 @@ func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *m
 	same := func(a, b []*mobulav1.Quantity) bool {
 		return slices.EqualFunc(a, b, func(x, y *mobulav1.Quantity) bool { return x.GetUnits() == y.GetUnits() })
 	}
-	idle, _ := n.Load()
+	idle, _ := n.Membership().Load()
 	var reported []*mobulav1.Quantity
 	var sent time.Time
 	for {
-		free, queued := n.Load()
+		free, queued := n.Membership().Load()
 		if !same(free, reported) || time.Since(sent) >= heartbeatInterval {
 			if _, err := control.Beat(context.Background(), &mobulav1.BeatRequest{Ref: ref, Free: free, Queued: queued}); err == nil { // It fails until the node is registered.
 				reported, sent = free, time.Now()
@@ -159,7 +159,7 @@ func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *m
 		}
 		select {
 		case <-time.After(pause):
-		case <-n.Reserved():
+		case <-n.Membership().Reserved():
 		}
 	}
 }

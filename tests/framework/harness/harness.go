@@ -45,7 +45,7 @@ type Program func(ctx context.Context, input string, out io.Writer) error
 func Main(m *testing.M, programs map[string]Program) int {
 	name := os.Getenv(envProgram)
 	if name == "" {
-		if err := fixture.LengthenLease(); err != nil {
+		if err := fixture.ShortenLeaseOfLongTests(); err != nil {
 			fmt.Fprintln(os.Stderr, "harness:", err)
 			return 1
 		}

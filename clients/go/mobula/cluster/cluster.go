@@ -44,6 +44,9 @@ type Node struct {
 	Resources map[string]float64
 	// Labels are the node's labels, by name.
 	Labels map[string]string
+	// Lease is how long the cluster's nodes keep their work while they cannot reach the head, from five seconds to an hour. Only the head may
+	// set it. 0 means MOBULA_LEASE, or else 30 seconds.
+	Lease time.Duration
 }
 
 // Member is a running node.
@@ -82,7 +85,10 @@ func Start(ctx context.Context, nodes ...Node) (*Cluster, error) {
 func (c *Cluster) Add(ctx context.Context, n Node) (*Member, error) {
 	cfg := agent.Config{
 		CPUs: n.CPUs, GPUs: &n.GPUs, Memory: n.Memory, StoreBytes: n.StoreBytes, Resources: maps.Clone(n.Resources), Labels: maps.Clone(n.Labels), Build: mobula.Version(),
-		Listen: "127.0.0.1", Join: c.join,
+		Listen: "127.0.0.1", Join: c.join, Lease: n.Lease,
+	}
+	if n.Lease != 0 && c.join != nil {
+		return nil, errors.New("only the head of a cluster can set the lease")
 	}
 	if cfg.CPUs == 0 {
 		cfg.CPUs = 1
@@ -144,7 +150,7 @@ func (c *Cluster) Close() error {
 // Address returns the node's address, for mobula.WithAddress.
 func (m *Member) Address() string { return m.process.Dir() }
 
-// Stop stops the node gracefully. If it is the head, the other nodes stop too.
+// Stop stops the node gracefully. If it is the head, the other nodes stop after the lease.
 func (m *Member) Stop() error {
 	m.leave()
 	ctx, cancel := context.WithTimeout(context.Background(), grace)

@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	check(os.Setenv(fixture.LeaseVariable, fixture.LongLease))
+	check(os.Unsetenv(fixture.LeaseVariable))
 	os.Exit(m.Run())
 }
 

@@ -16,7 +16,7 @@ from support.eventually import eventually
 from .nodes import NAMES, living, node_of, on, where
 from .waiting import alive
 
-pytestmark = pytest.mark.usual_lease
+pytestmark = pytest.mark.short_lease
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -20,7 +20,7 @@ from support.eventually import eventually
 from .nodes import NAMES, living, node_of, on, where
 from .waiting import alive, call_until_it_raises
 
-pytestmark = [pytest.mark.usual_lease, pytest.mark.usefixtures("nodes")]
+pytestmark = [pytest.mark.short_lease, pytest.mark.usefixtures("nodes")]
 
 
 @pytest.fixture(autouse=True)

@@ -15,8 +15,8 @@ from .work import RunLog
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Scenarios show how a cluster with the default settings handles failures."""
-    item.add_marker(pytest.mark.usual_lease)
+    """Some scenarios wait until a lease has expired."""
+    item.add_marker(pytest.mark.short_lease)
 
 
 @pytest.fixture

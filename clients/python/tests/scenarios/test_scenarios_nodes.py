@@ -22,11 +22,11 @@ def death_of(node: Node) -> str:
 
 
 def test_n01_deaths_say_how(two: Site) -> None:
-    """A node that got SIGTERM is listed as shut down, and a killed node is listed as having missed its heartbeats."""
+    """A node that got SIGTERM is listed as shut down, and a killed node is listed as having died."""
     other = two.start()
     two.far.kill()
     other.stop()
-    assert "shut down" in death_of(other) and "sent no heartbeat" in death_of(two.far)
+    assert "shut down" in death_of(other) and "process has died" in death_of(two.far)
 
 
 def test_n02_one_event_for_a_death(two: Site) -> None:
@@ -34,7 +34,7 @@ def test_n02_one_event_for_a_death(two: Site) -> None:
     two.start().stop()
     two.far.kill()
     death_of(two.far)
-    assert ["sent no heartbeat" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
+    assert ["process has died" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
 
 
 def test_n03_draining_may_be_repeated(two: Site) -> None:

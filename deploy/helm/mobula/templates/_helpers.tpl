@@ -97,6 +97,11 @@ containers:
       # Commands and programs that are run with `kubectl exec` use this node.
       - name: MOBULA_ADDRESS
         value: unix:/var/lib/mobula/node/node.sock
+      {{- if and .server $values.leaseSeconds }}
+      # An image of an earlier version would refuse the flag --lease.
+      - name: MOBULA_LEASE
+        value: {{ int $values.leaseSeconds }}s
+      {{- end }}
       {{- range .node.env }}
       - {{ toJson . }}
       {{- end }}

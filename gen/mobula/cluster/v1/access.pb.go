@@ -26,7 +26,9 @@ const (
 
 // ProbeRequest asks whether a server is usable.
 type ProbeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The epoch of the calling node, if it wants its exit token; otherwise 0.
+	Epoch         uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -61,13 +63,24 @@ func (*ProbeRequest) Descriptor() ([]byte, []int) {
 	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *ProbeRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 // ProbeResponse answers it.
 type ProbeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether it knows a leader of shard 0, which decides which nodes are alive.
 	Led bool `protobuf:"varint,1,opt,name=led,proto3" json:"led,omitempty"`
 	// Addresses of the servers.
-	Servers       []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
+	Servers []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
+	// The lease of the nodes that this server admits, in nanoseconds; 0 from a server of an earlier version.
+	LeaseNs int64 `protobuf:"varint,3,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
+	// The secret with which the caller's guard process proves that this epoch and its workers have exited.
+	ExitToken     string `protobuf:"bytes,4,opt,name=exit_token,json=exitToken,proto3" json:"exit_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +127,20 @@ func (x *ProbeResponse) GetServers() []string {
 		return x.Servers
 	}
 	return nil
+}
+
+func (x *ProbeResponse) GetLeaseNs() int64 {
+	if x != nil {
+		return x.LeaseNs
+	}
+	return 0
+}
+
+func (x *ProbeResponse) GetExitToken() string {
+	if x != nil {
+		return x.ExitToken
+	}
+	return ""
 }
 
 // DialBackRequest names the address that the caller will advertise.
@@ -671,11 +698,15 @@ var File_mobula_cluster_v1_access_proto protoreflect.FileDescriptor
 
 const file_mobula_cluster_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x1emobula/cluster/v1/access.proto\x12\x11mobula.cluster.v1\"\x0e\n" +
-	"\fProbeRequest\";\n" +
+	"\x1emobula/cluster/v1/access.proto\x12\x11mobula.cluster.v1\"$\n" +
+	"\fProbeRequest\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\"u\n" +
 	"\rProbeResponse\x12\x10\n" +
 	"\x03led\x18\x01 \x01(\bR\x03led\x12\x18\n" +
-	"\aservers\x18\x02 \x03(\tR\aservers\"+\n" +
+	"\aservers\x18\x02 \x03(\tR\aservers\x12\x19\n" +
+	"\blease_ns\x18\x03 \x01(\x03R\aleaseNs\x12\x1d\n" +
+	"\n" +
+	"exit_token\x18\x04 \x01(\tR\texitToken\"+\n" +
 	"\x0fDialBackRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\",\n" +
 	"\x10DialBackResponse\x12\x18\n" +

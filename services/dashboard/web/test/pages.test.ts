@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url";
 import type { Browser } from "playwright-core";
 import { launch, Tab } from "./browser.js";
 import { Cluster, eventually, type Process } from "./cluster.js";
-import { keepUsualLease } from "./framework.js";
+import { useShortLease } from "./framework.js";
 
 const MARKUP = "</script><img src=x onerror=alert(1)><!--";
 const REFUSED =
@@ -25,7 +25,7 @@ describe("the dashboard", () => {
 
   before(async () => {
     browser = await launch();
-    keepUsualLease(); // A test waits until a killed node is dead.
+    useShortLease(); // A test waits until a killed node is dead.
     cluster = new Cluster();
     await cluster.ready();
     stuck = await cluster.run("stuck.py");

@@ -148,7 +148,7 @@ def test_requests_time_out_and_calls_end_with_the_session():
     assert not mobula.is_initialized()
 
 
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_replicas_spread_over_nodes_and_move_when_one_is_lost():
     cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
     try:

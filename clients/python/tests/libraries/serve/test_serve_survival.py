@@ -165,7 +165,7 @@ def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["kill", "down", "drain"])
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how):
     nodes.start("head", 2)
     nodes.start("member", 2)
@@ -193,7 +193,7 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
 
 
 @pytest.mark.slow
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes):
     nodes.start("head", 2)
     nodes.start("member", 0)

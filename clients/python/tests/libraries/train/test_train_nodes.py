@@ -26,7 +26,7 @@ def cluster(binary, monkeypatch):
         cluster.shutdown()
 
 
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_an_elastic_group_goes_on_without_a_node_that_was_lost(cluster, tmp_path):
     cluster, other = cluster
     seen = []

@@ -37,7 +37,7 @@ def test_a_terminal_has_a_live_table_and_ctrl_c_leaves_an_experiment_to_restore(
         assert "(x=1) ended: loss=0.125" in plain and plain.endswith("[0.125, 0.125]\n") and "\x1b" not in plain
 
 
-@pytest.mark.usual_lease
+@pytest.mark.short_lease
 def test_a_trial_goes_on_at_another_node_when_its_own_is_lost(binary):
     program = """
         import mobula

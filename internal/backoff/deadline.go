@@ -1,0 +1,13 @@
+package backoff
+
+import "context"
+
+type untilDeadlineKey struct{}
+
+// UntilDeadline marks a context whose caller prefers a late answer to an early failure. The context must have a deadline.
+func UntilDeadline(ctx context.Context) context.Context {
+	return context.WithValue(ctx, untilDeadlineKey{}, true)
+}
+
+// IsUntilDeadline reports whether a call should be retried until its context is done.
+func IsUntilDeadline(ctx context.Context) bool { return ctx.Value(untilDeadlineKey{}) != nil }

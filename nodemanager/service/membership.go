@@ -1,0 +1,42 @@
+package service
+
+import (
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// Membership is the part of a node that its heartbeats and its lease concern. Its methods may be called from any goroutine, without the lock.
+type Membership struct {
+	loop    *eventLoop
+	status  *nodeStatus
+	workers *workerTable
+	drainer *drainer
+}
+
+// Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a worker.
+func (m Membership) Load() (free []*mobulav1.Quantity, queued uint32) {
+	m.loop.lock()
+	defer m.loop.unlock()
+	return m.status.load()
+}
+
+// Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, and after a placement group
+// has reserved or released resources here. The control plane sets capacity aside for a group until it gets the node's next heartbeat.
+func (m Membership) Reserved() <-chan struct{} { return m.status.heartbeatSignal() }
+
+// Lease returns a function that grants or renews the workers' lease. The lease expires d after the call of Lease. The workers are then
+// killed, even if this process is suspended.
+func (m Membership) Lease(d time.Duration) (renew func()) { return m.workers.lease(d) }
+
+// SetExitNotice arranges for a token to be sent to some servers if this process dies, once all its workers are gone.
+func (m Membership) SetExitNotice(token string, servers []string) {
+	m.workers.setExitNotice(token, servers)
+}
+
+// Draining reports whether the node is being drained.
+func (m Membership) Draining() bool {
+	m.loop.lock()
+	defer m.loop.unlock()
+	return m.drainer.currentReason() != ""
+}
