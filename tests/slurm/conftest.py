@@ -1,8 +1,10 @@
-"""Fixtures for tests that run inside the cluster of cluster.sh."""
+"""A real Slurm cluster on separate hosts. ``login`` runs the controller, and ``node1`` and ``node2`` each offer 4 CPUs and 2 GPUs.
+
+It needs Slurm's packages in .bin/slurm, which ``make slurm-test`` unpacks.
+"""
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
@@ -12,18 +14,33 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from slurm_user import ROOT, User
+from slurm_user import ROOT, User, eventually
+from support.hosts import Hosts, hosts, unavailable
 
-
-def pytest_sessionstart() -> None:
-    if os.environ.get("SLURM_TEST_CLUSTER") != "running":
-        pytest.exit("These tests cancel all jobs of the cluster, so they run only in their own. Use `make slurm-test`.", returncode=2)
+_DAEMONS = {"node1": "slurmd", "node2": "slurmd", "login": "slurmctld"}
 
 
 @pytest.fixture(scope="session")
-def environment() -> Path:
+def cluster() -> Iterator[Hosts]:
+    """The hosts, once both nodes are idle."""
+    if reason := unavailable():
+        pytest.skip(reason)
+    with hosts(str(ROOT / "bin" / "mobula"), readable=[ROOT]) as group:
+        for name in _DAEMONS:
+            group.add(name).must(f"{ROOT}/tests/slurm/install.sh {ROOT}/.bin/slurm {group.shared}/munge.key", root=True)
+        for name, daemon in reversed(_DAEMONS.items()):
+            group.added[name].must(f"setsid -f {daemon} -D &>slurm.log", root=True)
+        eventually(
+            lambda: group.added["login"].run("sinfo --noheader --states idle --responding --format %D").stdout.strip() == "2",
+            lambda: "the start of Slurm:\n" + "".join(host.path("slurm.log").read_text() for host in group.added.values()),
+        )
+        yield group
+
+
+@pytest.fixture(scope="session")
+def environment(cluster: Hosts) -> Path:
     """A virtual environment that all machines see. It has the packages of this one, and mobula-ray."""
-    root = Path.home() / "venv"
+    root = cluster.shared / "venv"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", root], check=True)
     site = Path(sysconfig.get_path("purelib", "venv", vars={"base": root}))
     (site / "outer.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
@@ -34,10 +51,10 @@ def environment() -> Path:
 
 
 @pytest.fixture
-def user(environment: Path) -> Iterator[User]:
+def user(cluster: Hosts, environment: Path) -> Iterator[User]:
     """A user with a new home directory, which has program.py. Afterwards the user's jobs are cancelled, and must leave no process."""
-    with tempfile.TemporaryDirectory(dir=Path.home()) as home:
+    with tempfile.TemporaryDirectory(dir=cluster.shared) as home:
         shutil.copy(Path(__file__).with_name("program.py"), home)
-        user = User(Path(home), environment)
+        user = User(cluster.added["login"], Path(home), environment)
         yield user
         user.clean_up()

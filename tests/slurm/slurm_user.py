@@ -1,4 +1,4 @@
-"""A user of the cluster that cluster.sh starts, and that user's jobs."""
+"""A user of the cluster that conftest.py starts, and that user's jobs."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import support.eventually
+from support.hosts import Host
 
 ROOT = Path(__file__).resolve().parents[2]
 WAIT_S = 120.0
@@ -34,19 +35,23 @@ def processes(variable: str) -> dict[int, str]:
 class User:
     """A user whose home directory all machines share."""
 
-    def __init__(self, home: Path, environment: Path) -> None:
-        self.home = home
+    def __init__(self, login: Host, home: Path, environment: Path) -> None:
+        self._login, self.home = login, home
         self.env = {
             "HOME": str(home),
             "PATH": f"{environment}/bin:/usr/bin:/usr/sbin",
-            "TMPDIR": os.environ["TMPDIR"],
+            "TMPDIR": "/run/scratch",
             "MOBULA_BINARY": str(ROOT / "bin" / "mobula"),
             "XDG_RUNTIME_DIR": "/run/user/1000",  # The login has set it, and no node has that directory.
         }
 
+    def prefix(self, **variables: str) -> list[str]:
+        """Returns the words that run a command on the login machine. The user is root, because one job mounts a file system."""
+        return [*self._login.prefix(root=True, **self.env | variables), "env", f"--chdir={self.home}"]
+
     def run(self, *command: str | Path, **variables: str) -> str:
         """Runs a command on the login machine, and returns its output."""
-        done = subprocess.run(command, env=self.env | variables, cwd=self.home, capture_output=True, text=True, timeout=WAIT_S)
+        done = subprocess.run([*self.prefix(**variables), *command], capture_output=True, text=True, timeout=WAIT_S)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 

@@ -14,7 +14,7 @@ EXAMPLE = ROOT / "deploy" / "slurm" / "job.sbatch"
 def assert_ran_on_its_own_nodes(job: Job) -> None:
     assert job.wait() == "COMPLETED 0"
     seen = [(task["host"], task["ip"], task["SLURM_JOB_ID"]) for task in job.report()]
-    assert seen == [("node1", "10.88.0.11", job.id), ("node2", "10.88.0.12", job.id)]
+    assert seen == [("node1", "10.77.0.1", job.id), ("node2", "10.77.0.2", job.id)]
     eventually(lambda: not job.processes(), "the exit of the job's processes")
 
 

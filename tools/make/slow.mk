@@ -92,7 +92,7 @@ kubernetes-test: image ## Run the image on a real Kubernetes with KubeRay, in na
 
 .PHONY: slurm-test
 slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with two nodes, in namespaces of its own. It needs root and Debian.
-	@tests/slurm/cluster.sh .venv/bin/python $(PYTEST) -c clients/python/pyproject.toml tests/slurm
+	@.venv/bin/python $(PYTEST) -c clients/python/pyproject.toml tests/slurm
 
 .PHONY: deploy-test
 deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd units and the Prometheus rules with those systems' tools. It needs Debian.

@@ -9,5 +9,6 @@ The hosts share the kernel, the clock and the processors. A power cut does not l
 
 from .group import Hosts, hosts, unavailable
 from .host import UID, Host
+from .processes import command_pid, send_signal
 
-__all__ = ["UID", "Host", "Hosts", "hosts", "unavailable"]
+__all__ = ["UID", "Host", "Hosts", "command_pid", "hosts", "send_signal", "unavailable"]

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
+
+import psutil
 
 
 def must(command: Sequence[str], seconds: float = 120) -> str:
@@ -12,6 +16,19 @@ def must(command: Sequence[str], seconds: float = 120) -> str:
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds, check=False)
     assert done.returncode == 0, f"{command[-1]}\nexited with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout
+
+
+def command_pid(process: subprocess.Popen[bytes]) -> int:
+    """Returns the id on this machine of a command that was started with ``Host.prefix``. Raises ProcessLookupError if it does not run."""
+    if process.poll() is None and (children := psutil.Process(process.pid).children()):
+        return children[0].pid
+    raise ProcessLookupError(process.args)
+
+
+def send_signal(process: subprocess.Popen[bytes], number: int) -> None:
+    """Signals a command that was started with ``Host.prefix``, unless it has exited."""
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(command_pid(process), number)
 
 
 class Holder:
