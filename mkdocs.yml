@@ -119,6 +119,7 @@ nav:
           - languages.md
           - python/go.md
       - operations.md
+      - outages.md
       - ray-start.md
       - vllm.md
       - jobs.md

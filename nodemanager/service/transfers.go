@@ -16,7 +16,7 @@ import (
 )
 
 // transferTimeout is how long a transfer waits for the control plane. It allows for an election, because the lost node may have been
-// the leader, and for a slow machine. It is shorter than the 30 s for which other borrowers wait for the new owner.
+// the leader, and for a slow machine. It is shorter than lookupTimeout, for which other borrowers wait for the new owner.
 const transferTimeout = 25 * time.Second
 
 // ownerTransfers makes this node the owner of the objects and actors that it has borrowed from a lost node. It loads that node's lineage

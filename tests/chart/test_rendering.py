@@ -135,6 +135,11 @@ def test_one_server_with_an_existing_secret_and_other_groups() -> None:
     assert flags_of(objects["Deployment/demo-gpu"]).items() >= {"--cpus": "7.5", "--resource": "disk=2"}.items()
 
 
+def test_the_servers_get_the_lease() -> None:
+    _, container = pod_of(render({"leaseSeconds": 45})["StatefulSet/demo-server"])
+    assert {"name": "MOBULA_LEASE", "value": "45s"} in container["env"]
+
+
 def shared_memory_of(workload: Object) -> Object:
     spec, container = pod_of(workload)
     [name] = [mount["name"] for mount in container["volumeMounts"] if mount["mountPath"].startswith("/dev/shm")]
@@ -176,6 +181,7 @@ def test_the_values_in_the_manual_are_valid() -> None:
         ({"servers": {"replicas": 2}}, "replicas"),
         ({"servers": {"storage": {"size": "10 GB"}}}, "size"),
         ({"user": 0}, "user"),
+        ({"leaseSeconds": 4}, "leaseSeconds"),
         ({"drainTimeoutSeconds": "1m"}, "drainTimeoutSeconds"),
         ({"groups": {"workers": {"replica": 3}}}, "replica"),
         ({"groups": {"workers": {"cpus": "500m"}}}, "cpus"),

@@ -15,7 +15,7 @@ from support.hosts import Host, Hosts
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 _FLAGS = "--detach --cpus 1 --gpus 0 --store-bytes 256MiB"
-_PID = "$(cat .cache/mobula/pid)"
+_PID = "$(cat $(find .cache -name pid))"
 
 _BUSY = """
 import sys, threading, time, uuid
@@ -134,7 +134,7 @@ def test_actors_survive_twenty_seconds(hosts, name, fault):
             victim.must("ip link set eth0 down; sleep 20; ip link set eth0 up", root=True)
         else:
             victim.must(f"kill -STOP {_PID}; sleep 20; kill -CONT {_PID}")
-    assert member.must("grep -c 'node is ready' .cache/mobula/log") == "1\n"
+    assert member.must("grep -c 'node is ready' $(find .cache -name log)") == "1\n"
 
 
 @pytest.mark.parametrize(("fault", "limit"), [("kill", 15), ("power cut", 50)])
