@@ -75,10 +75,7 @@ func (x *exchange) respond(c *httpCall) error {
 			return errMalformed
 		case p.status != 0:
 			x.begun = true
-			x.w.Header()["Content-Type"] = nil // Otherwise net/http guesses a type, and a browser might render a user's bytes as a page.
-			for i := 0; i < len(p.headers); i += 2 {
-				x.w.Header().Add(p.headers[i], p.headers[i+1])
-			}
+			setHeaders(x.w.Header(), p.headers)
 			if p.status == http.StatusSwitchingProtocols {
 				return x.relay(c)
 			}
@@ -245,5 +242,16 @@ func (c *httpCall) disconnect(closePayload []byte) {
 	c.finish()
 	if noticed, _ := c.deliver(c.ctx, socket.Close, closePayload); !noticed { // An error also means that it took no notice.
 		c.cancel()
+	}
+}
+
+// setHeaders adds the application's headers, which are names and values in turn. They replace the proxy's own headers of the same names.
+func setHeaders(header http.Header, pairs []string) {
+	header["Content-Type"] = nil // Otherwise net/http guesses a type, and a browser might render a user's bytes as a page.
+	for i := 0; i < len(pairs); i += 2 {
+		header.Del(pairs[i])
+	}
+	for i := 0; i < len(pairs); i += 2 {
+		header.Add(pairs[i], pairs[i+1])
 	}
 }

@@ -216,6 +216,13 @@ func TestHealthFollowsTheRoutesAndSetUnhealthy(t *testing.T) {
 	}
 	check(http.StatusServiceUnavailable)
 	p.SetRoutes(nil, nil)
+	early := httptest.NewRecorder()
+	if p.ServeHTTP(early, httptest.NewRequest(http.MethodGet, "/-/healthz", nil)); early.Code != http.StatusServiceUnavailable {
+		t.Errorf("before the first route: got %d, want 503", early.Code)
+	}
+	p.SetRoutes(map[string]Route{"/": {Name: "first"}}, nil)
+	check(http.StatusOK)
+	p.SetRoutes(nil, nil)
 	check(http.StatusOK)
 	p.SetUnhealthy("This node is draining.")
 	check(http.StatusServiceUnavailable)

@@ -32,13 +32,15 @@ type table struct {
 	routes  map[string]*route
 	longest int // of the paths
 	pools   map[string]func() pool.Counts
+	// routed is whether this table or an earlier one has a route. The proxy stays ready after its last route is deleted, as Ray's does.
+	routed bool
 }
 
 // SetRoutes replaces all routes, by their paths, and the deployments that the metrics show, by their names. A path is "/", or begins with a
 // slash and does not end with one. Calls must not overlap.
 func (p *Proxy) SetRoutes(routes map[string]Route, pools map[string]func() pool.Counts) {
 	before := p.table.Load()
-	t := &table{routes: make(map[string]*route, len(routes)), pools: pools}
+	t := &table{routes: make(map[string]*route, len(routes)), pools: pools, routed: before.routed || len(routes) > 0}
 	for path, r := range routes {
 		t.routes[path] = &route{Route: r, meter: new(meter)}
 		t.longest = max(t.longest, len(path))
@@ -89,7 +91,11 @@ func (p *Proxy) answerItself(w *Response, r *http.Request, t *table) bool {
 	}
 	switch r.URL.Path {
 	case "/-/healthz":
-		w.text(http.StatusOK, "success")
+		if t.routed {
+			w.text(http.StatusOK, "success")
+		} else {
+			w.text(http.StatusServiceUnavailable, "The proxy has no route yet.")
+		}
 	case "/-/routes":
 		names := make(map[string]string, len(t.routes))
 		for path, found := range t.routes {

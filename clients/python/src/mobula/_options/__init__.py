@@ -12,7 +12,7 @@ import functools
 import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 BRIDGE_ADVICE = "with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
 
@@ -87,13 +87,22 @@ def ray_keywords(*, hints: str = "", refused: Mapping[str, object] | None = None
 
 
 class _RefusedAttribute:
-    """An attribute that only Ray's version of a class has. A subclass or an instance may define its own."""
+    """An attribute that only Ray's version of a class has. A subclass, its other bases or an instance may define their own."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, cls: Any, name: str) -> None:
+        self._cls, self._name = cls, name
 
-    def __get__(self, instance: object, owner: type | None = None) -> NoReturn:
-        raise unsupported(self._name, error=AttributeError)
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        found = getattr(super(self._cls, owner if instance is None else instance), self._name, self)
+        if found is self:
+            raise unsupported(f"{self._cls.__name__}.{self._name}", error=AttributeError)
+        return found
+
+
+def _readable_names(instance: object) -> list[str]:
+    """Is the ``__dir__`` of a class with refused attributes. Programs expect that they can read what ``dir`` lists."""
+    refused = {name for name in dir(type(instance)) if isinstance(inspect.getattr_static(instance, name, None), _RefusedAttribute)}
+    return [name for name in object.__dir__(instance) if name not in refused or hasattr(instance, name)]
 
 
 def refuse_attributes(names: str) -> Callable[[_Class], _Class]:
@@ -105,7 +114,8 @@ def refuse_attributes(names: str) -> Callable[[_Class], _Class]:
     def decorate(cls: _Class) -> _Class:
         for name in names.split():
             assert not hasattr(cls, name), f"invariant: {cls.__name__} implements {name}"
-            setattr(cls, name, _RefusedAttribute(f"{cls.__name__}.{name}"))
+            setattr(cls, name, _RefusedAttribute(cls, name))
+        cast(Any, cls).__dir__ = _readable_names
         return cls
 
     return decorate

@@ -15,6 +15,7 @@ from typing import Any
 
 import mobula
 from mobula import ActorHandle, ObjectRef
+from mobula._options import ray_keywords, unsupported
 from mobula._program.lookup import long_running_address
 from mobula._program.node import find_binary
 from mobula._program.remote import gateway
@@ -87,6 +88,9 @@ def call_if_running(method: str, *args: object) -> Any:
 
 def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, *, detached: bool = True) -> HTTPOptions:
     """Starts Serve with these options unless it runs, and returns the HTTP options in force."""
+    for name in ("RAY_SERVE_CONTROLLER_CALLBACK_IMPORT_PATH", "RAY_SERVE_HTTP_PROXY_CALLBACK_IMPORT_PATH"):
+        if os.environ.get(name):  # Such a callback may add the middleware that authenticates requests.
+            raise unsupported(name, "put that code into the application", error=RayServeException)
     if _actors.find_controller() is None:  # That opens the session if necessary.
         create_controller()
     node = mobula.get_runtime_context().get_node_id()
@@ -140,6 +144,7 @@ def deploy(specs: list[AppSpec], config: dict[str, Any] | None = None) -> None:
         delete(name)
 
 
+@ray_keywords(refused={"external_scaler_enabled": False})
 @dataclasses.dataclass(frozen=True)
 class RunTarget:
     """An application for `run_many`, with the arguments of `run`."""
@@ -158,6 +163,7 @@ class RunTarget:
             check_route(self.route_prefix, "route_prefix")
 
 
+@ray_keywords(refused={"controller_options": {}, "external_scaler_enabled": False})
 def run(
     target: Application,
     blocking: bool = False,
@@ -186,15 +192,19 @@ def run(
     """
     default = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
     checked = RunTarget(target, name, default if isinstance(route_prefix, EllipsisType) else route_prefix, logging_config)
-    if _local_testing_mode:
+    if _local_testing_mode or _is_local_mode_forced():
         return _local.run(checked.target, name)
     if address := {option: value for option, value in (("host", host), ("port", port)) if value is not None}:
         open_serve(parse(HTTPOptions, address))
     return run_many([checked], blocking)[0]
 
 
-def run_many(targets: Sequence[RunTarget], blocking: bool = False) -> list[DeploymentHandle]:
+# The call waits until the applications run, which includes the creation of their ingresses.
+@ray_keywords(hints="wait_for_ingress_deployment_creation", refused={"controller_options": {}, "wait_for_applications_running": True})
+def run_many(targets: Sequence[RunTarget], blocking: bool = False, *, _local_testing_mode: bool = False) -> list[DeploymentHandle]:
     """Like `run`, for several applications, which start concurrently."""
+    if _local_testing_mode or _is_local_mode_forced():
+        return [_local.run(t.target, t.name) for t in targets]
     open_serve()
     specs = []
     with contextlib.ExitStack() as undo:
@@ -211,6 +221,10 @@ def run_many(targets: Sequence[RunTarget], blocking: bool = False) -> list[Deplo
         with contextlib.suppress(KeyboardInterrupt):
             wait_for_shutdown()
     return [DeploymentHandle(spec.deployments[-1].name, spec.name) for spec in specs]
+
+
+def _is_local_mode_forced() -> bool:
+    return os.environ.get("RAY_SERVE_FORCE_LOCAL_TESTING_MODE") == "1"
 
 
 def wait_for_shutdown() -> None:

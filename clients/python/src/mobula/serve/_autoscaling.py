@@ -69,7 +69,7 @@ class Autoscaler:
 
     def by_load(self, config: AutoscalingConfig) -> float:
         """Returns the number of replicas that the built-in policy asks for."""
-        return self.load / (config.target_num_ongoing_requests_per_replica or config.target_ongoing_requests)
+        return self.load / config.get_target_ongoing_requests()
 
     def decide(self, config: AutoscalingConfig, bounds: Bounds, replicas: int, asked: float, now: float) -> int:
         """Returns the new number of replicas, after applying bounds, delays and factors to the number that a policy asks for."""
@@ -82,13 +82,13 @@ class Autoscaler:
         if trend != self._trend:
             self._trend, self._trend_since = trend, now
         if trend > 0:
-            delay, factor = config.upscale_delay_s, config.upscaling_factor or config.upscale_smoothing_factor
+            delay, factor = config.upscale_delay_s, config.get_upscaling_factor()
         else:
-            delay, factor = config.downscale_delay_s, config.downscaling_factor or config.downscale_smoothing_factor
+            delay, factor = config.downscale_delay_s, config.get_downscaling_factor()
             if replicas == 1 and config.downscale_to_zero_delay_s is not None:
                 delay = config.downscale_to_zero_delay_s
         if trend == 0 or now - self._trend_since < delay:
             return replicas
         self._trend_since = now
-        step = math.ceil(abs(wanted - replicas) * (factor or config.smoothing_factor))
+        step = math.ceil(abs(wanted - replicas) * factor)
         return bounds.clamp(max(replicas + trend * step, 1 if replicas > 1 else 0))

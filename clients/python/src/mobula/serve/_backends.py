@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from mobula import ObjectRef
+from mobula._options import ray_keywords
 from mobula.serve import _api
 from mobula.serve._api import call
 from mobula.serve._deployment import Deployment, check_name, flatten
@@ -29,6 +30,7 @@ F = TypeVar("F", bound=Callable[..., object])
 _random = random.Random()  # the program's seed is left alone
 
 
+@ray_keywords(refused={"controller_options": {}, "grpc_options": {}, "tracing_config": {}}, refuse_others=True)
 def start(
     proxy_location: str | None = None,
     http_options: HTTPOptions | Mapping[str, object] | None = None,

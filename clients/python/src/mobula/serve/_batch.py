@@ -64,11 +64,23 @@ class _Line:
     workers: set[asyncio.Task[Any] | None] = field(default_factory=set)
 
 
+@functools.lru_cache(maxsize=256)
+def _is_method(function: Callable[..., Any], cls: type) -> bool:
+    """Reports whether a batched function is a method or a class method of a class, whatever its first parameter is called."""
+    place = getattr(function, "__qualname__", "").split(".")[-2:]  # It identifies a method that another decorator hides.
+    for base in cls.__mro__:
+        for name, member in vars(base).items():
+            inner = member.__func__ if isinstance(member, classmethod) else member
+            if [base.__name__, name] == place or (inspect.isfunction(inner) and inspect.unwrap(inner) is inspect.unwrap(function)):
+                return not isinstance(member, staticmethod)
+    return False
+
+
 class _Batcher:
     def __init__(self, function: Callable[..., Any], options: _Options) -> None:
         self.options = options
         self._function = function
-        self._owned = 1 if next(iter(read_signature(function).parameters), "") in ("self", "cls") else 0
+        self._takes_self = next(iter(read_signature(function).parameters), "") == "self"
         self._lines: dict[object, _Line] = {}  # only while they have calls, so that this can be pickled
 
     def set_max_batch_size(self, size: int) -> None:
@@ -79,7 +91,8 @@ class _Batcher:
 
     def join(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> _Caller:
         loop, model = asyncio.get_running_loop(), _context.request.get().model_id
-        owner, args = args[: self._owned], args[self._owned :]
+        owned = bool(args) and (self._takes_self or _is_method(self._function, args[0] if isinstance(args[0], type) else type(args[0])))
+        owner, args = args[:owned], args[owned:]
         key = (loop, *map(id, owner), model, len(args), *sorted(kwargs))
         line = self._lines.get(key) or self._lines.setdefault(key, _Line(owner))
         caller = _Caller(args, kwargs, loop.time(), loop.create_future())

@@ -7,6 +7,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, Self
 
+from mobula._options import refuse_attributes
 from mobula.serve.exceptions import RayServeException
 
 
@@ -61,6 +62,7 @@ class ReplicaRank(int):
         return int(self)
 
 
+@refuse_attributes("code_version gang_context")
 @dataclass
 class ReplicaContext:
     """Describes a replica. ``world_size`` is the target number of replicas of its deployment."""

@@ -14,14 +14,27 @@ from typing import Any, Literal, NoReturn, TypedDict, Unpack, overload
 
 import mobula
 from mobula import _runtime_env
+from mobula._options import ray_keywords, refuse_attributes, unsupported
 from mobula.serve import _batch, _ingress
 from mobula.serve._specs import DeploymentSpec
 from mobula.serve._store import StoredValue
+from mobula.serve._substitute import Placeholder, substitute
 from mobula.serve.config import DEFAULT_POLICY, AutoscalingConfig, AutoscalingPolicy, DeploymentConfig, LoggingConfig, check_route, parse
 from mobula.serve.handle import DeploymentHandle, RayServeHandle
 
 _AUTO = {"min_replicas": 1, "max_replicas": 100}
 """What ``num_replicas="auto"`` stands for."""
+
+_RAY_OPTIONS = ray_keywords(
+    refused={
+        "backpressure_config": {},
+        "deployment_actors": [],
+        "gang_scheduling_config": None,
+        "max_surge_percent": None,
+        "request_router_config": {},
+        "rolling_update_percentage": 0.2,
+    }
+)
 
 
 class Options(TypedDict, total=False):
@@ -67,8 +80,17 @@ def _configure(target: object, options: Mapping[str, Any]) -> DeploymentConfig:
     return parse(DeploymentConfig, given)
 
 
+@refuse_attributes("backpressure_config init_args init_kwargs set_logging_config")
 class Deployment:
     """A class or function with its serving options, which are available as attributes. The decorator `deployment` creates it."""
+
+    version: str | None
+    num_replicas: int
+    user_config: object
+    max_ongoing_requests: int
+    max_queued_requests: int
+    ray_actor_options: Mapping[str, Any]
+    logging_config: LoggingConfig | None
 
     def __init__(self, func_or_class: Callable[..., object], options: Options) -> None:
         if isinstance(func_or_class, Deployment) or not (inspect.isclass(func_or_class) or inspect.isroutine(func_or_class)):
@@ -82,6 +104,8 @@ class Deployment:
         self._config = _configure(func_or_class, options)
 
     def __getattr__(self, name: str) -> object:
+        if name in vars(Deployment):
+            raise unsupported(f"Deployment.{name}", error=AttributeError)
         if name not in DeploymentConfig.__dataclass_fields__:
             raise AttributeError(f"a Deployment has no attribute {name!r}; the class or function that it serves is its func_or_class")
         return getattr(self._config, name)
@@ -92,14 +116,17 @@ class Deployment:
     def __repr__(self) -> str:
         return f"Deployment(name={self.name})"
 
-    def options(self, **options: Unpack[Options]) -> Deployment:
-        """Returns a copy with other options."""
+    @_RAY_OPTIONS
+    def options(self, func_or_class: Callable[..., object] | None = None, **options: Unpack[Options]) -> Deployment:
+        """Returns a copy with other options, or with another class or function under the same name."""
         kept = self._options.copy()
         if options.get("autoscaling_config") is not None and kept.get("num_replicas") != "auto":
             kept.pop("num_replicas", None)
         if options.get("num_replicas") not in (None, "auto"):
             kept.pop("autoscaling_config", None)
-        return Deployment(self.func_or_class, {**kept, **options})
+        if func_or_class is not None:
+            kept["name"] = self.name
+        return Deployment(func_or_class or self.func_or_class, {**kept, **options})
 
     def bind(self, /, *args: object, **kwargs: object) -> Application:
         """Returns an application with these arguments for the constructor. Applications among them arrive as handles."""
@@ -125,7 +152,7 @@ class Deployment:
 
 
 @dataclasses.dataclass(frozen=True, eq=False)
-class Application:
+class Application(Placeholder):
     """A deployment with the arguments of its constructor. Pass it to `run`."""
 
     deployment: Deployment
@@ -141,6 +168,7 @@ def deployment(func_or_class: Callable[..., object], /, **options: Unpack[Option
 def deployment(**options: Unpack[Options]) -> Callable[[Callable[..., object]], Deployment]: ...
 
 
+@_RAY_OPTIONS
 def deployment(func_or_class: Callable[..., object] | None = None, /, **options: Unpack[Options]) -> object:
     """Turns a class or function into a deployment. Raises TypeError or ValueError for an invalid or unsupported option."""
     if func_or_class is None:
@@ -154,15 +182,21 @@ def check_name(name: object, of: str) -> None:
         raise ValueError(f"the name of {of} must be printable text, not {name!r}")
 
 
-def replace_applications(value: Any, replace: Callable[[Application], object]) -> Any:
-    """Returns a value with something else for each application in it or in its lists, tuples and dicts."""
-    if isinstance(value, Application):
-        return replace(value)
-    if type(value) in (list, tuple):
-        return type(value)(replace_applications(item, replace) for item in value)
-    if type(value) is dict:
-        return {key: replace_applications(item, replace) for key, item in value.items()}
-    return value
+def named_deployments(target: Application) -> dict[Application, str]:
+    """Returns the bound deployments of an application with their unique names, each after those that it calls."""
+    names: dict[Application, str] = {}
+    seen: set[Application] = set()
+
+    def visit(bound: Application) -> Application:
+        if bound not in seen:
+            seen.add(bound)
+            substitute((bound.args, bound.kwargs), visit)
+            name, taken = bound.deployment.name, set(names.values())
+            names[bound] = next(free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken)
+        return bound
+
+    visit(target)
+    return names
 
 
 def flatten(target: Application, app: str, logging_config: LoggingConfig | None, *, routed: bool, code_version: str = "") -> list[DeploymentSpec]:
@@ -170,7 +204,7 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
 
     If ``code_version`` is given, replicas that were started with the same one are kept.
     """
-    specs: dict[Application, DeploymentSpec] = {}
+    names, specs = named_deployments(target), []
     undo = contextlib.ExitStack()
 
     def store(value: object, what: str) -> StoredValue:
@@ -178,12 +212,10 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
         undo.callback(stored.delete)
         return stored
 
-    def visit(bound: Application) -> DeploymentHandle:
-        if bound not in specs:
-            args, kwargs = replace_applications((bound.args, bound.kwargs), visit)
-            served, config, name = bound.deployment.func_or_class, bound.deployment._config, bound.deployment.name
-            taken = {spec.name for spec in specs.values()}
-            name = next(free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken)
+    with undo:
+        for bound, name in names.items():
+            args, kwargs = substitute((bound.args, bound.kwargs), lambda inner: DeploymentHandle(names[inner], app))
+            served, config = bound.deployment.func_or_class, bound.deployment._config
             try:
                 with _ingress.picklable(served):
                     code = store((served, args, kwargs), f"Deployment {name} with its arguments")
@@ -193,13 +225,9 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
             user_config = None if config.user_config is None else store(config.user_config, f"The user_config of {name}")
             policy = None if (function := _policy(config)) is None else store(function, "The autoscaling policy")
             version = _version(plain, code_version)
-            specs[bound] = DeploymentSpec(app, name, version, plain, code, user_config, routed and bound is target, policy=policy)
-        return DeploymentHandle(specs[bound].name, app)
-
-    with undo:
-        visit(target)
+            specs.append(DeploymentSpec(app, name, version, plain, code, user_config, routed and bound is target, policy=policy))
         undo.pop_all()
-    return list(specs.values())
+    return specs
 
 
 def _plain(config: DeploymentConfig, logging_config: LoggingConfig | None) -> DeploymentConfig:

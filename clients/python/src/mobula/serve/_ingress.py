@@ -14,6 +14,7 @@ from types import MethodType
 from typing import Any, TypeVar, cast
 
 from mobula._annotations import read_signature
+from mobula.serve import _route_owners
 from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError
 
 T = TypeVar("T", bound=type)
@@ -39,7 +40,9 @@ def ingress(app: Callable[..., object]) -> Callable[[T], T]:
         if not inspect.isclass(cls):
             raise TypeError(f"@serve.ingress is for a class, and must be below @serve.deployment; this is {cls!r}")
         names = {_APP: staticmethod(app), "__module__": cls.__module__, "__qualname__": cls.__qualname__, "__doc__": cls.__doc__}
-        return cast("T", type(cls.__name__, (cls,), names))
+        subclass = type(cls.__name__, (cls,), names)
+        _route_owners.claim(subclass, [getattr(route, "endpoint", None) for routes in _route_lists(app) for route in routes])
+        return cast("T", subclass)
 
     return decorate
 
@@ -102,19 +105,15 @@ def _evaluate_annotations(dependant: Any) -> None:
 
 
 def _bind_routes(app: object, served: object) -> None:
-    """Makes the routes anew whose endpoints are functions of the class, with the methods of its instance."""
-    functions = {inspect.unwrap(f) for cls in type(served).__mro__ for f in vars(cls).values() if inspect.isfunction(f)}
-    classes = {(cls.__module__, cls.__name__) for cls in type(served).__mro__}  # A pickled class loses its qualified name.
-
-    def is_method(function: Any) -> bool:
-        # A later method with the same name, or another decorator, may have replaced the function in its class.
-        defined_inside = (function.__module__, *function.__qualname__.split(".")[-2:-1]) in classes
-        return inspect.unwrap(function) in functions or (defined_inside and next(iter(read_signature(function).parameters), "") == "self")
-
+    """Binds the routes that are methods of the class to its instance, and removes the routes of other classes."""
     for routes in _route_lists(app):
-        for i, route in enumerate(routes):
-            endpoint = getattr(route, "endpoint", None)
-            if inspect.isfunction(endpoint) and is_method(endpoint):
+        for i, route in reversed(list(enumerate(routes))):
+            if not inspect.isfunction(endpoint := getattr(route, "endpoint", None)):
+                continue
+            role = _route_owners.role(type(served), endpoint)
+            if role == "foreign":
+                del routes[i]
+            elif role == "method":
                 options = {name: getattr(route, name) for name in _parameters(type(route)) if hasattr(route, name)}
                 routes[i] = type(route)(**{**options, "endpoint": MethodType(endpoint, served)})
 

@@ -17,9 +17,10 @@ from concurrent.futures import CancelledError, Future
 from typing import Any, NoReturn
 
 from mobula._annotations import read_signature
-from mobula.serve import _context, _ingress
-from mobula.serve._deployment import Application, replace_applications
+from mobula.serve import _context, _ingress, _threads
+from mobula.serve._deployment import Application, named_deployments
 from mobula.serve._replica import construct, resolved
+from mobula.serve._substitute import substitute
 from mobula.serve.exceptions import DeployError, RayServeException, RequestCancelledError
 from mobula.serve.handle import DeploymentHandle, DeploymentResponse, DeploymentResponseGenerator
 
@@ -28,20 +29,15 @@ _END = object()
 
 def run(target: Application, app: str) -> DeploymentHandle:
     """Constructs the deployments of an application, and returns a handle of its ingress."""
-    handles: dict[Application, DeploymentHandle] = {}
-
-    def visit(bound: Application) -> DeploymentHandle:
-        if bound not in handles:
-            args, kwargs = replace_applications((bound.args, bound.kwargs), visit)
-            instance = _Instance(bound.deployment.name)
-            try:
-                instance.submit(instance.build(bound, args, kwargs)).result()
-            except Exception as e:
-                raise DeployError(f"deployment {instance.name} did not start: {type(e).__name__}: {e}") from e
-            handles[bound] = _LocalHandle(instance, app)
-        return handles[bound]
-
-    return visit(target)
+    handles = {bound: _LocalHandle(_Instance(bound.deployment.name), app) for bound in named_deployments(target)}
+    for bound, handle in handles.items():
+        args, kwargs = substitute((bound.args, bound.kwargs), handles.__getitem__)
+        instance = handle._instance
+        try:
+            instance.submit(instance.build(bound, args, kwargs)).result()
+        except Exception as e:
+            raise DeployError(f"deployment {instance.name} did not start: {type(e).__name__}: {e}") from e
+    return handles[target]
 
 
 def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
@@ -56,6 +52,7 @@ class _Instance:
         self.name = name
         self._served: Any = None
         self._app: _ingress.RunningApp | None = None
+        self._threads = _threads.MethodThreads()
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=_run_loop, args=(self._loop,), name=f"serve {name}", daemon=True).start()
         weakref.finalize(self, self._loop.call_soon_threadsafe, self._loop.stop).atexit = False
@@ -81,7 +78,7 @@ class _Instance:
         _context.request.set(request)
         args = tuple([await _value_of(arg) for arg in args])
         kwargs = {name: await _value_of(arg) for name, arg in kwargs.items()}
-        result = await resolved(self._method(method)(*args, **kwargs))
+        result = await resolved(self._threads.adapt(self._method(method))(*args, **kwargs))
         if items is None:
             if inspect.isgenerator(result) or inspect.isasyncgen(result):
                 raise TypeError(f"{self.name}.{method} yields: call it with handle.options(stream=True)")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import functools
 import hashlib
 import importlib
 import inspect
@@ -19,10 +18,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mobula._annotations import read_signature, read_type_hints
+from mobula._options import unsupported
 from mobula._runtime_env.fields import FIELDS
-from mobula.serve._deployment import Application, Options, check_name, flatten, replace_applications
+from mobula.serve._deployment import Application, Options, check_name, flatten, named_deployments
 from mobula.serve._sources import digest_sources
 from mobula.serve._specs import DeploymentSpec
+from mobula.serve._substitute import substitute
 from mobula.serve.config import HTTPOptions, LoggingConfig, check_numbers, check_route, parse
 from mobula.serve.exceptions import RayServeException
 
@@ -83,7 +84,7 @@ def _supported(section: str, options: object) -> dict[str, Any]:
         if name == "request_router_config" and isinstance(value, Mapping):
             value = {key: item for key, item in value.items() if (key, item) not in _DEFAULT_ROUTER.items()}
         if value not in (None, False, [], {}) or type(value) is int:
-            raise ValueError(f"Mobula does not support the option {name!r}: {instead}")
+            raise unsupported(f"the option {name!r}: {instead}")
     return {name: value for name, value in options.items() if name not in _LACKING[section]}
 
 
@@ -146,10 +147,11 @@ class ApplicationEntry:
     def _override(self, app: Application) -> Application:
         overrides = {options["name"]: options for options in self.deployments}
         rebuilt: dict[Application, Application] = {}
-        for bound, name in _named(app).items():
+        for bound, name in named_deployments(app).items():
             options: dict[str, Any] = {**overrides.pop(name, {}), "name": name}
-            deployment = bound.deployment.options(**options)
-            rebuilt[bound] = Application(deployment, *replace_applications((bound.args, bound.kwargs), rebuilt.__getitem__))
+            rebuilt[bound] = Application(bound.deployment.options(**options), (), {})
+        for bound, new in rebuilt.items():  # An argument may refer back to its own application, so all applications must exist first.
+            vars(new).update(substitute({"args": bound.args, "kwargs": bound.kwargs}, rebuilt.__getitem__))
         if overrides:
             raise ValueError(f"there is no deployment {next(iter(overrides))!r}")
         return rebuilt[app]
@@ -166,20 +168,6 @@ def _deployment_options(given: object) -> dict[str, Any]:
     if isinstance(options.get("ray_actor_options"), Mapping):
         options["ray_actor_options"] = {name: value for name, value in options["ray_actor_options"].items() if value not in (None, {})}
     return options
-
-
-def _named(app: Application) -> dict[Application, str]:
-    """Returns the bound deployments of an application with the names that `flatten` gives them, each after those that it calls."""
-    names: dict[Application, str] = {}
-
-    @functools.cache
-    def visit(bound: Application) -> None:
-        replace_applications((bound.args, bound.kwargs), visit)
-        name = bound.deployment.name
-        names[bound] = next(free for n in range(len(names) + 1) if (free := f"{name}_{n}" if n else name) not in names.values())
-
-    visit(app)
-    return names
 
 
 def _digest(value: object) -> str:
@@ -273,7 +261,7 @@ def generate(import_paths: Sequence[str]) -> dict[str, Any]:
     """Returns the content of a file for some applications, with the options that their code sets."""
     applications = []
     for number, import_path in enumerate(import_paths, 1):
-        names = _named(ApplicationEntry(import_path).application())
+        names = named_deployments(ApplicationEntry(import_path).application())
         deployments = [{"name": name, **_written_options(bound.deployment._options, bound.deployment._config)} for bound, name in names.items()]
         route_prefix = "/" if len(import_paths) == 1 else f"/app{number}"
         entry = {"name": f"app{number}", "route_prefix": route_prefix, "import_path": import_path, "runtime_env": {}, "deployments": deployments}

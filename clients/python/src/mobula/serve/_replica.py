@@ -1,4 +1,4 @@
-"""The actor that runs a user's class or function. Synchronous methods also run in its event loop, one at a time, as they do on Ray."""
+"""The actor that runs a user's class or function. By default, synchronous methods also run in its event loop, one at a time, as on Ray."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any
 
 import mobula
 from mobula._annotations import read_signature
-from mobula.serve import _asgi, _context, _ingress, _logs
+from mobula.serve import _asgi, _context, _ingress, _logs, _threads
 from mobula.serve._batch import batch
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
 from mobula.serve._specs import CALLS_MAX, Batching, DeploymentSpec
@@ -87,6 +87,7 @@ class ServeReplica:
         self._served: Any = None
         self._app: _ingress.RunningApp | None = None
         self._methods: dict[str, Callable[..., Any]] = {}
+        self._threads = _threads.MethodThreads()
         self._takes_request = True
         self._access_log = False
         self._limiter = _Limiter()
@@ -179,7 +180,8 @@ class ServeReplica:
             if not callable(method):
                 public = [n for n, _ in inspect.getmembers(type(self._served), inspect.isfunction) if n == "__call__" or not n.startswith("_")]
                 raise RayServeException(f"deployment {self._spec.name} has no method {name!r}; it has {public}")
-            self._methods[name] = _in_batches(method, self._spec.backend) if self._spec.backend and hasattr(method, "accepts_batch") else method
+            call = self._threads.adapt(method)
+            self._methods[name] = _in_batches(call, self._spec.backend) if self._spec.backend and hasattr(method, "accepts_batch") else call
         return self._methods[name]
 
     async def build(self, spec: DeploymentSpec, rank: ReplicaRank, world_size: int) -> tuple[str, bool]:

@@ -7,17 +7,28 @@ import enum
 import logging
 import math
 import numbers
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from mobula._calls.labels import check_selectors
 from mobula._calls.options import check_actor
+from mobula._options import ray_keywords, refuse_attributes
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-__all__ = ["AutoscalingConfig", "AutoscalingContext", "AutoscalingPolicy", "DeploymentConfig", "HTTPOptions", "LoggingConfig", "ProxyLocation"]
+__all__ = [
+    "AggregationFunction",
+    "AutoscalingConfig",
+    "AutoscalingContext",
+    "AutoscalingPolicy",
+    "DeploymentConfig",
+    "HTTPOptions",
+    "LoggingConfig",
+    "ProxyLocation",
+]
 
 C = TypeVar("C", bound="DataclassInstance")
 
@@ -34,6 +45,8 @@ def parse(cls: type[C], given: C | Mapping[str, object]) -> C:
     if not isinstance(given, Mapping):
         raise TypeError(f"a {cls.__name__} or a dict is needed, not {given!r}")
     known = [f.name for f in dataclasses.fields(cls)]
+    if (keywords := getattr(cls.__init__, "__ray_keywords__", None)) is not None:
+        given = dict(keywords.filter(given))
     for name in given:
         if name not in known:
             raise TypeError(f"Mobula's {cls.__name__} has no option {name!r}; it has {', '.join(known)}")
@@ -87,6 +100,9 @@ class AutoscalingContext:
     config: AutoscalingConfig
 
 
+@refuse_attributes(
+    "from_serialized_policy_def get_policy get_serialized_policy_def is_default_policy_function serialize_policy set_serialized_policy_def"
+)
 @dataclass(frozen=True, kw_only=True)
 class AutoscalingPolicy:
     """A custom autoscaling policy. The bounds, delays and factors of the `AutoscalingConfig` apply to its decisions.
@@ -143,6 +159,7 @@ class AutoscalingConfig:
     def __post_init__(self) -> None:
         if self.aggregation_function not in ("mean", "max", "min"):
             raise ValueError(f"aggregation_function must be 'mean', 'max' or 'min', not {self.aggregation_function!r}")
+        object.__setattr__(self, "aggregation_function", str(self.aggregation_function))  # YAML cannot hold an enum.
         if self.policy is not None:
             object.__setattr__(self, "policy", parse(AutoscalingPolicy, self.policy))
         check_numbers(self, "min_replicas", least=0, whole=True)
@@ -151,6 +168,23 @@ class AutoscalingConfig:
         check_numbers(self, "look_back_period_s upscale_delay_s downscale_delay_s downscale_to_zero_delay_s", least=0)
         check_numbers(self, "target_ongoing_requests target_num_ongoing_requests_per_replica metrics_interval_s", least=0.001)
         check_numbers(self, "upscaling_factor downscaling_factor smoothing_factor upscale_smoothing_factor downscale_smoothing_factor", least=0.001)
+
+    @classmethod
+    def default(cls) -> AutoscalingConfig:
+        """Returns the configuration that ``num_replicas="auto"`` stands for."""
+        return cls(min_replicas=1, max_replicas=100)
+
+    def get_target_ongoing_requests(self) -> float:
+        """Returns the desired number of requests per replica, whichever option has set it."""
+        return self.target_num_ongoing_requests_per_replica or self.target_ongoing_requests
+
+    def get_upscaling_factor(self) -> float:
+        """Returns the factor of a step up, whichever option has set it."""
+        return self.upscaling_factor or self.upscale_smoothing_factor or self.smoothing_factor
+
+    def get_downscaling_factor(self) -> float:
+        """Returns the factor of a step down, whichever option has set it."""
+        return self.downscaling_factor or self.downscale_smoothing_factor or self.smoothing_factor
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -178,6 +212,7 @@ class LoggingConfig:
             raise ValueError(f"log_level must be a level of Python's logging, such as 'INFO', not {self.log_level!r}")
         if self.encoding not in ("TEXT", "JSON"):
             raise ValueError(f"encoding must be 'TEXT' or 'JSON', not {self.encoding!r}")
+        object.__setattr__(self, "encoding", str(self.encoding))  # YAML cannot hold an enum.
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -220,6 +255,14 @@ class DeploymentConfig:
         check_actor(self.ray_actor_options, in_options=True)
 
 
+class AggregationFunction(enum.StrEnum):
+    """The values of ``AutoscalingConfig.aggregation_function``."""
+
+    MEAN = "mean"
+    MAX = "max"
+    MIN = "min"
+
+
 class ProxyLocation(enum.StrEnum):
     """Where HTTP is served. By default there is one proxy, on the node of the program that starts Serve."""
 
@@ -228,6 +271,9 @@ class ProxyLocation(enum.StrEnum):
     EveryNode = "EveryNode"
 
 
+@refuse_attributes("middlewares num_cpus root_url ssl_ca_certs ssl_keyfile_password")
+# num_cpus only reserves CPUs for Ray's proxy, and root_url only changes the address that Ray prints.
+@ray_keywords(hints="num_cpus root_url", refused={"middlewares": [], "ssl_ca_certs": "", "ssl_keyfile_password": ""})
 @dataclass(frozen=True, kw_only=True)
 class HTTPOptions:
     """The options of the proxy.
@@ -243,12 +289,12 @@ class HTTPOptions:
         ssl_certfile: with ``ssl_keyfile``, PEM files for HTTPS.
     """
 
-    host: str | None = "127.0.0.1"
+    host: str | None = os.environ.get("RAY_SERVE_DEFAULT_HTTP_HOST") or "127.0.0.1"
     port: int = 8000
     location: str | None = None
     root_path: str = ""
     request_timeout_s: float | None = None
-    keep_alive_timeout_s: float = 90
+    keep_alive_timeout_s: float = float(os.environ.get("RAY_SERVE_HTTP_KEEP_ALIVE_TIMEOUT_S") or 0) or 90
     client_timeout_s: float = 30
     max_body_bytes: int = 100 << 20
     ssl_certfile: str | None = None

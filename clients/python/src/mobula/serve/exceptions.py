@@ -10,6 +10,9 @@ RayServeException
 ```
 """
 
+import functools
+
+from mobula._options import refuse_attributes
 from mobula.exceptions import TaskCancelledError
 
 __all__ = ["BackPressureError", "DeployError", "DeploymentUnavailableError", "RayServeException", "ReplicaUnavailableError", "RequestCancelledError"]
@@ -18,6 +21,11 @@ __all__ = ["BackPressureError", "DeployError", "DeploymentUnavailableError", "Ra
 class RayServeException(Exception):
     """The base class of Serve's errors."""
 
+    @functools.cached_property
+    def message(self) -> str:
+        """The text of the error."""
+        return Exception.__str__(self)
+
 
 class DeployError(RayServeException, RuntimeError):
     """An application could not be deployed."""
@@ -25,6 +33,9 @@ class DeployError(RayServeException, RuntimeError):
 
 class BackPressureError(RayServeException):
     """The number of waiting calls has reached ``max_queued_requests``. This call did not run."""
+
+    status_code = 503
+    retry_after_s: float | None = None
 
 
 class DeploymentUnavailableError(RayServeException):
@@ -35,5 +46,6 @@ class ReplicaUnavailableError(RayServeException):
     """The replica is stopping and did not run the call. A handle then tries another one."""
 
 
+@refuse_attributes("from_bytes from_ray_exception to_bytes")
 class RequestCancelledError(RayServeException, TaskCancelledError):
     """The call was cancelled."""

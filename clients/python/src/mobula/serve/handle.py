@@ -7,18 +7,23 @@ import copy
 import secrets
 from collections.abc import Generator
 from types import GenericAlias
-from typing import Any, NoReturn, Self
+from typing import Any, NoReturn, Self, cast
 
 import mobula
 from mobula import ObjectRef
 from mobula._calls.refs import _deliver
+from mobula._options import ray_keywords, refuse_attributes, unsupported
 from mobula.exceptions import GetTimeoutError
 from mobula.serve import _context
 from mobula.serve._router import Call, router_of
 
 __all__ = ["DeploymentHandle", "DeploymentResponse", "DeploymentResponseGenerator", "RayServeHandle"]
 
+_RAY_METHODS = frozenset({"broadcast", "choose_replica", "dispatch", "is_initialized", "running_replicas_populated", "shutdown", "shutdown_async"})
+"""What only Ray's handles have. A deployment may have methods with the same names."""
 
+
+@refuse_attributes("by_reference")
 class _Response:
     def __init__(self, call: Call) -> None:
         self._call = call
@@ -85,6 +90,7 @@ class DeploymentResponse(_Response):
         return self._to_object_ref_sync()
 
 
+@refuse_attributes("result")
 class DeploymentResponseGenerator(_Response):
     """The items that a method yields, for ``for`` and ``async for``. Dropping the generator before its end cancels the call."""
 
@@ -119,6 +125,20 @@ class DeploymentResponseGenerator(_Response):
             _deliver(self._call.cancel)  # a finaliser may run while the router's lock is held
 
 
+class _AmbiguousMethod:
+    """Stands for a method of the deployment in ``handle.broadcast.remote()``, and refuses Ray's method in ``handle.broadcast()``."""
+
+    def __init__(self, handle: _Handle) -> None:
+        self._handle = handle
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(object.__getattribute__(self, "_handle"), name)
+
+    def __call__(self, *args: object, **kwargs: object) -> NoReturn:
+        raise unsupported(f"DeploymentHandle.{self._handle._method}", "add .remote to call a method of the deployment", error=TypeError)
+
+
+@refuse_attributes(" ".join(_RAY_METHODS))
 class _Handle:
     def __init__(self, deployment_name: str, app_name: str) -> None:
         self.deployment_name = deployment_name
@@ -133,11 +153,16 @@ class _Handle:
     def __getattr__(self, name: str) -> Self:
         if name.startswith("_") and name != "__call__":
             raise AttributeError(name)
-        return self.options(method_name=name)
+        handle = self.options(method_name=name)
+        return cast(Self, _AmbiguousMethod(handle)) if name in _RAY_METHODS else handle
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}(deployment={self.deployment_name!r})"
 
+    # The hints choose among equal replicas, or choose how Ray transports a call.
+    @ray_keywords(
+        hints="session_id request_serialization response_serialization _by_reference _prefer_local_routing", refused={"use_new_handle_api": True}
+    )
     def options(self, method_name: str | None = None, *, stream: bool | None = None, multiplexed_model_id: str | None = None) -> Self:
         """Returns a handle that calls another method, reads what a method yields, or asks a multiplexed deployment for a model."""
         if not isinstance(multiplexed_model_id, str | None):

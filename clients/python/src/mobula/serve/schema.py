@@ -5,19 +5,47 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
+from mobula._options import refuse_attributes
 from mobula.serve._context import ReplicaRank
 
-__all__ = ["ApplicationStatus", "ApplicationStatusOverview", "DeploymentStatus", "DeploymentStatusOverview", "ReplicaRank", "ServeStatus"]
+__all__ = [
+    "EncodingType",
+    "ProxyStatus",
+    "ApplicationStatus",
+    "ApplicationStatusOverview",
+    "DeploymentStatus",
+    "DeploymentStatusOverview",
+    "ReplicaRank",
+    "ServeStatus",
+]
 
 
 class ApplicationStatus(enum.StrEnum):
     """The state of an application. After ``DEPLOY_FAILED`` its former version, if it had one, still serves."""
 
+    NOT_STARTED = "NOT_STARTED"
     DEPLOYING = "DEPLOYING"
     DEPLOY_FAILED = "DEPLOY_FAILED"
     RUNNING = "RUNNING"
     UNHEALTHY = "UNHEALTHY"
     DELETING = "DELETING"
+
+
+class EncodingType(enum.StrEnum):
+    """The values of ``LoggingConfig.encoding``."""
+
+    TEXT = "TEXT"
+    JSON = "JSON"
+
+
+class ProxyStatus(enum.StrEnum):
+    """The states of a proxy, to compare with the values of ``ServeStatus.proxies``."""
+
+    STARTING = "STARTING"
+    HEALTHY = "HEALTHY"
+    UNHEALTHY = "UNHEALTHY"
+    DRAINING = "DRAINING"
+    DRAINED = "DRAINED"
 
 
 class DeploymentStatus(enum.StrEnum):
@@ -30,6 +58,7 @@ class DeploymentStatus(enum.StrEnum):
     DOWNSCALING = "DOWNSCALING"
 
 
+@refuse_attributes("status_trigger")
 @dataclass(frozen=True, slots=True)
 class DeploymentStatusOverview:
     """The status of a deployment. ``replica_states`` counts its "STARTING", "RUNNING" and "STOPPING" replicas, and omits counts of zero."""

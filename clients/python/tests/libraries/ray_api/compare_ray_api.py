@@ -19,9 +19,10 @@ import option_search
 # Programs receive instances of these classes and never create them, so their constructors are not compared.
 CREATED_BY_THE_LIBRARY = {
     "data": "Dataset MaterializedDataset DataIterator GroupedData Schema",
-    "train": "",
-    "tune": "",
-    "serve": "",
+    "train": "ReportedCheckpoint Backend",
+    "tune": "Trial",
+    "serve": "Application Deployment DeploymentHandle DeploymentResponse DeploymentResponseGenerator DeploymentStatusOverview ReplicaContext "
+    "BackPressureError DeploymentUnavailableError ReplicaUnavailableError RequestCancelledError",
 }
 
 

@@ -62,3 +62,9 @@ def test_the_comparison_finds_each_kind_of_gap():
         "File.close(**options): raises a bare TypeError",
         "File.flush: absent, and the error does not name the bridge",
     ]
+
+
+def test_a_refused_attribute_hides_no_mixin_and_is_not_listed():
+    mixed = type("Mixed", (Ours, Theirs), {})("a")
+    assert mixed.to_spark() is None and "to_spark" in dir(mixed)
+    assert "to_spark" not in dir(Ours("a"))

@@ -34,7 +34,10 @@ plain = serve.deployment(lambda: None)
         (lambda: serve.run(plain.bind(), route_prefix="a/"), "begin with a slash"),
         (lambda: serve.run(plain.bind(), route_prefix="/{x}"), "wildcards"),
         (lambda: serve.run(plain.bind(), route_prefix="/-/routes"), "reserved for the proxy"),
-        (lambda: serve.start(http_options={"middlewares": []}), "no option 'middlewares'"),
+        (lambda: serve.start(http_options={"middleware": []}), "no option 'middleware'"),
+        (lambda: serve.start(http_options={"middlewares": [print]}), "middlewares.*--libraries=ray"),
+        (lambda: plain.options(gang_scheduling_config={"gang_size": 2}), "gang_scheduling_config.*--libraries=ray"),
+        (lambda: serve.DeploymentHandle("a", "b").broadcast("clear"), "broadcast.*--libraries=ray"),
     ],
 )
 def test_a_mistake_is_named(mistake, text):
@@ -55,4 +58,24 @@ def test_all_of_rays_paths_have_their_names():
 
 def test_importing_loads_nothing_large():
     code = "import sys, mobula.serve; assert not {'starlette', 'fastapi', 'numpy', 'yaml'} & set(sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)
+
+
+def test_options_of_ray_that_change_nothing_are_accepted():
+    assert serve.config.parse(serve.HTTPOptions, {"num_cpus": 1, "middlewares": []}) == serve.HTTPOptions()
+    assert plain.options(num_replicas="auto", deployment_actors=[]).autoscaling_config == serve.AutoscalingConfig.default()
+    assert type(serve.LoggingConfig(encoding=serve.schema.EncodingType.JSON).encoding) is str
+    other = plain.options(func_or_class=dict)
+    assert (other.name, other.func_or_class) == (plain.name, dict)
+
+
+def test_variables_of_ray_are_honoured_or_refused(monkeypatch):
+    monkeypatch.setenv("RAY_SERVE_HTTP_PROXY_CALLBACK_IMPORT_PATH", "auth.install")
+    with pytest.raises(serve.exceptions.RayServeException, match=r"CALLBACK_IMPORT_PATH.*--libraries=ray"):
+        serve.run(plain.bind())
+    monkeypatch.setenv("RAY_SERVE_FORCE_LOCAL_TESTING_MODE", "1")
+    assert serve.run(plain.bind()).remote().result() is None
+    monkeypatch.setenv("RAY_SERVE_DEFAULT_HTTP_HOST", "127.0.0.2")
+    monkeypatch.setenv("RAY_SERVE_HTTP_KEEP_ALIVE_TIMEOUT_S", "7")
+    code = "from mobula.serve import HTTPOptions as O; assert O() == O(host='127.0.0.2', keep_alive_timeout_s=7)"
     subprocess.run([sys.executable, "-c", code], check=True)
