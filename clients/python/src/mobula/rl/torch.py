@@ -31,7 +31,8 @@ _DISTRIBUTION_GETTERS = ("get_inference_action_dist_cls", "get_exploration_actio
 class TorchRLModule(nn.Module):
     """A network for ``RLModuleSpec(module_class=...)``. A subclass defines ``setup``, ``_forward`` and, for PPO and A3C, ``compute_values``.
 
-    Discrete observations arrive as integers and all others as float32. With the connector FlattenObservations they arrive as one vector.
+    Discrete observations and Boxes of integers beyond 2**24 arrive as integers, and all others as float32.
+    With the connector FlattenObservations they arrive as one vector.
     """
 
     _mobula_input_form: ClassVar[str] = "raw"
@@ -170,7 +171,7 @@ class TorchModelV2:
         return module
 
     def _mobula_run(self, observe: _Observe, rows: Tensor, with_values: bool) -> tuple[Tensor, Tensor | None]:
-        outputs, _ = self.forward({"obs": observe(rows), "obs_flat": rows, "is_training": getattr(self, "training", False)}, [], None)
+        outputs, _ = self.forward({"obs": observe(rows), "obs_flat": rows.float(), "is_training": getattr(self, "training", False)}, [], None)
         return outputs, self.value_function() if with_values else None
 
     def _mobula_act(self, observe: _Observe, rows: Tensor, explore: bool) -> tuple[Tensor, Tensor | None]:

@@ -15,8 +15,8 @@ from gymnasium import spaces
 from mobula._options import unsupported
 from mobula.rl._models.dense import DenseNetwork
 from mobula.rl._models.network import CannotActError, Layout, Network
-from mobula.rl._models.observations import one_hot_columns
-from mobula.rl._types import Settings, Space
+from mobula.rl._models.observations import has_large_integers, one_hot_columns
+from mobula.rl._types import Array, Settings, Space
 
 Kind: TypeAlias = Literal["actor_critic", "q", "dueling_q", "direct"]
 """What the outputs are: a distribution to draw from (PPO, A3C), the worth of each action (DQN), or the action itself (ES)."""
@@ -93,6 +93,17 @@ class Blueprint:
         return TorchNetwork(module, module, has_value=self._has_value, on_gpu=on_gpu)
 
     def _users_network(self, outputs: int, seed: int, on_gpu: bool) -> Network:
+        if self.filters or not has_large_integers(self._input_space):
+            return self._checked_network(outputs, seed, on_gpu, np.float32)
+        try:
+            return self._checked_network(outputs, seed, on_gpu, np.float64)
+        except Exception as error:  # Modules that were written for earlier versions of Mobula expect floats.
+            network = self._checked_network(outputs, seed, on_gpu, np.float32)
+            message = "%s fails with a Box of integers (%s), so it gets float32, which rounds integers above 2**24"
+            logging.getLogger("mobula.rl").warning(message, self.model_class.__name__, error)
+            return network
+
+    def _checked_network(self, outputs: int, seed: int, on_gpu: bool, dtype: type) -> Network:
         import torch
 
         from mobula.rl._models.torch_network import TorchNetwork, structured
@@ -103,17 +114,19 @@ class Blueprint:
             module = self.model_class._mobula_make(self._input_space, self.action_space, outputs, self.model)
             run, act = functools.partial(module._mobula_run, observe), functools.partial(module._mobula_act, observe)
             network = TorchNetwork(module, run, act, has_value=self._has_value, on_gpu=on_gpu)
+            network.input_dtype = dtype
+            zeros: Array = np.zeros((2, spaces.flatdim(self.observation_space)), dtype)
             buffers = network.get_buffers()
             for explore in (True, False):
                 try:
-                    shape = network.act(np.zeros((2, spaces.flatdim(self.observation_space)), np.float32), explore)[0].shape
+                    shape = network.act(zeros, explore)[0].shape
                 except CannotActError:
                     continue
                 if shape != (2, outputs):
                     needed = f"{self.action_space} needs {(2, outputs)}"
                     raise ValueError(f"{self.model_class.__name__} gives the shape {shape} for two observations; {needed}")
-            if self._has_value and self._differs_from_one_hot():  # only the value function may read the discrete parts
+            if self._has_value and (self._differs_from_one_hot() or dtype is np.float64):  # only the value function may read the integers
                 with torch.no_grad(), contextlib.suppress(NotImplementedError):
-                    run(torch.zeros(2, spaces.flatdim(self.observation_space), device="cuda" if on_gpu else "cpu"), True)
+                    run(torch.tensor(zeros, device="cuda" if on_gpu else "cpu"), True)
         network.set_buffers(buffers)  # a running mean must not include the observations of the check
         return network

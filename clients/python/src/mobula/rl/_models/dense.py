@@ -56,6 +56,8 @@ class _Layer:
 class DenseNetwork:
     """A Network. Threads may call ``infer`` at the same time."""
 
+    input_dtype: type = np.float32
+
     def __init__(self, layout: Layout, rng: np.random.Generator) -> None:
         self._layout = layout
         initial = layout.initial_weights(rng)

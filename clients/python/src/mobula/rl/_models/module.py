@@ -89,4 +89,4 @@ def _rows(space: Space, batch: Observation) -> Array:
         return np.hstack([_rows(*pair) for pair in zip(space, batch, strict=True)])
     tensor: Any = batch
     array = np.asarray(tensor.detach().cpu() if hasattr(tensor, "detach") else tensor)
-    return array if array.shape[1:] == (spaces.flatdim(space),) else Encoder(space).encode_batch(array)
+    return array if array.shape[1:] == (spaces.flatdim(space),) else Encoder(space, np.float64).encode_batch(array)

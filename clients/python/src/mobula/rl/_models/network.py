@@ -26,7 +26,10 @@ class CannotActError(ValueError):
 
 
 class Network(Protocol):
-    """A function from rows of float32 to outputs and values, which can be differentiated."""
+    """A function from rows of numbers to outputs and values, which can be differentiated."""
+
+    input_dtype: type
+    """The type of the rows: float32, or float64 if the network gets large integers exactly."""
 
     shapes: dict[str, tuple[int, ...]]
     """The parts of ``weights``, in order."""

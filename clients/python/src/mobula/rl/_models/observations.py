@@ -10,18 +10,19 @@ from gymnasium import spaces
 from mobula.rl._types import Array, Observation, Space
 
 _DEVIATIONS_MAX = 10.0
+_FLOAT32_EXACT_MAX = 1 << 24
 
 
 class Encoder:
     """Makes a vector of an observation: boxes are flattened, discrete values are one-hot, and parts follow one another."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Space, dtype: type = np.float32) -> None:
         if not isinstance(space, spaces.Space) or not space.is_np_flattenable:
             raise ValueError(f"observations must be of a Gymnasium space with a fixed size, not of {space!r}")
         self.space: Space = space
         self.size: int = spaces.flatdim(space)
         self._is_box = isinstance(space, spaces.Box)
-        self._dtype = np.uint8 if space.dtype == np.uint8 else np.float32  # pixels stay small until a network reads them
+        self._dtype = np.uint8 if space.dtype == np.uint8 else dtype  # pixels stay small until a network reads them
 
     def encode(self, observation: Observation) -> Array:
         """Returns a new vector, since an environment may use its array again. Raises ValueError for what does not fit the space."""
@@ -44,6 +45,15 @@ def columns(space: Space) -> dict[str | int, slice]:
         found[key] = slice(start, start + spaces.flatdim(space[key]))
         start = found[key].stop
     return found
+
+
+def has_large_integers(space: Space) -> bool:
+    """Reports whether a space has a Box of integers that float32 could round."""
+    if isinstance(space, spaces.Dict | spaces.Tuple):
+        return any(has_large_integers(space[key]) for key in columns(space))
+    if not isinstance(space, spaces.Box) or space.low.dtype.kind not in "iu":
+        return False
+    return max(-int(space.low.min(initial=0)), int(space.high.max(initial=0))) > _FLOAT32_EXACT_MAX
 
 
 def one_hot_columns(space: Space) -> Array:

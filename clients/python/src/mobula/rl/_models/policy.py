@@ -46,6 +46,8 @@ class Policy:
         self.encoder = Encoder(self.observation_space)
         self.distribution = distributions.for_space(self.action_space, normalize=blueprint.normalize_actions, clip=blueprint.clip_actions)
         self.blueprint, self.network = blueprint.build(self.distribution.input_size, self.rng, on_gpu)
+        if self.network.input_dtype is not np.float32:
+            self.encoder = Encoder(self.observation_space, self.network.input_dtype)
         # These columns are turned back into integers for the network, so the filter must leave them unchanged.
         self._unfiltered = one_hot_columns(self.observation_space) if self.blueprint.input_form == "raw" else None
         self.moments = Moments()
@@ -113,7 +115,7 @@ class Policy:
         if self.moments.count:
             normalized = self.moments.normalize(rows)
             rows = normalized if self._unfiltered is None else np.where(self._unfiltered, rows, normalized)
-        return np.asarray(rows, np.float32)
+        return np.asarray(rows, self.network.input_dtype)
 
     def _masked(self, outputs: Array, rows: Array) -> Array:
         return np.where(rows[:, self._mask] > 0, outputs, _FORBIDDEN) if self._mask else outputs

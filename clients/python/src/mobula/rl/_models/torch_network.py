@@ -13,7 +13,7 @@ from torch import Tensor, nn
 
 from mobula._options import unsupported
 from mobula.rl._models.network import Layout
-from mobula.rl._models.observations import columns
+from mobula.rl._models.observations import columns, has_large_integers
 from mobula.rl._settings import refuse_hooks
 from mobula.rl._types import Array, Space
 
@@ -25,6 +25,8 @@ Act = Callable[[Tensor, bool], tuple[Tensor, Tensor | None]]
 
 class TorchNetwork:
     """A Network around a module, whose parameters become views of one vector. Buffers stay in the module, which may replace them."""
+
+    input_dtype: type = np.float32
 
     def __init__(self, module: nn.Module, run: Run, act: Act | None = None, *, has_value: bool, on_gpu: bool) -> None:
         if on_gpu and not torch.cuda.is_available():
@@ -159,10 +161,18 @@ def check_trainable(module: Any) -> None:
 
 
 def structured(space: Space, rows: Tensor, one_hot: bool) -> Any:
-    """Returns rows of observations in the structure of their space. Discrete parts stay one-hot, or become integers again."""
+    """Returns rows of observations in the structure of their space. Discrete parts stay one-hot, or become integers again.
+
+    If the rows are float64, the Boxes of large integers become int64. Raises ValueError for an integer that float64 may have rounded.
+    """
     if isinstance(space, spaces.Dict | spaces.Tuple):
         parts = {key: structured(space[key], rows[:, place], one_hot) for key, place in columns(space).items()}
         return parts if isinstance(space, spaces.Dict) else tuple(parts.values())
+    if rows.dtype == torch.float64 and has_large_integers(space):
+        if (rows.abs() >= 2**53).any():
+            raise unsupported("integers of 2**53 or more in observations", "split them into smaller integers, or use a Box of floats")
+        return rows.long().reshape(-1, *space.shape)
+    rows = rows.float()
     if isinstance(space, spaces.Box) or (isinstance(space, spaces.MultiBinary) and not one_hot):
         return rows.reshape(-1, *space.shape)
     if one_hot or not isinstance(space, spaces.Discrete | spaces.MultiDiscrete):
