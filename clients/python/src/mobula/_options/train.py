@@ -9,6 +9,7 @@ _SUBCLASS = Tested("test_each_trainer_passes_its_options_to_the_base_class")
 _PREPARE = Tested("test_the_options_of_preparing_choose_device_wrapper_and_share")
 _OPERATOR = Tested("test_the_options_and_hooks_of_an_operator_take_effect")
 _CREATORS = Tested("test_creators_and_devices_of_the_older_trainer_are_used")
+_MODELS = Tested("test_a_checkpoint_of_a_framework_keeps_its_model_and_its_preprocessor")
 
 TABLE = Table(
     packages="mobula.train mobula.air",
@@ -66,8 +67,16 @@ TABLE = Table(
             "validation checkpoint_upload_fn": Refused("mobula.train.report({}, $option=True)"),
         },
         "get_dataset_shard": {"dataset_name": _TRAINER},
-        "DataConfig": {"datasets_to_split": Tested("test_a_misspelt_dataset_to_split_is_named"), "configure()": _TRAINER},
+        "DataConfig": {
+            "datasets_to_split": Tested("test_a_misspelt_dataset_to_split_is_named"),
+            "execution_options": Tested("test_execution_options_reach_the_shards_and_leave_the_datasets_unchanged"),
+            "configure()": _TRAINER,
+        },
         "DataConfig.shards DataConfig.configure": {"worker_handles worker_node_ids": _TRAINER},
+        "get_all_reported_checkpoints": {"consistency_mode timeout_s": Hint("Every checkpoint is stored when report returns.")},
+        "LoggingConfig": {"log_level": Hint("It only filters Ray's own log.")},
+        "TorchCheckpoint.from_model TorchCheckpoint.from_state_dict": {"preprocessor": _MODELS},
+        "XGBoostCheckpoint.from_model LightGBMCheckpoint.from_model": {"preprocessor path": _MODELS},
         "UserCallback": {"after_report() after_exception()": Tested("test_a_group_starts_again_from_its_checkpoint_when_a_worker_is_killed")},
         "WorkerGroupError": {"worker_failures": Tested("test_an_error_names_rank_exception_and_line")},
         "Backend": {"on_start() on_training_start() on_shutdown()": _TRAINER},

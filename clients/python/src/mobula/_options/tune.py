@@ -48,7 +48,12 @@ TABLE = Table(
         },
         "Trainable.reset_config": {"new_config": Tested("test_each_trial_has_a_fresh_process_unless_they_are_reused")},
         "Trainable.save": {"checkpoint_dir": Tested("test_every_hook_of_a_trainable_is_called")},
-        "with_parameters": {"**parameters": Tested("test_parameters_and_resources_can_be_given_in_any_order")},
+        "flatten_dict": {"delimiter prevent_delimiter flatten_list": Tested("test_nested_configurations_are_flattened_and_merged")},
+        "OptunaSearch.add_evaluated_point": {"error pruned intermediate_values": Tested("test_known_results_enter_a_study_and_are_saved")},
+        "with_parameters": {
+            "trainable": Tested("test_a_trainable_can_be_given_by_keyword_and_can_be_an_actor"),
+            "**parameters": Tested("test_parameters_and_resources_can_be_given_in_any_order"),
+        },
         "validate_save_restore": {"config num_gpus": Tested("test_validate_save_restore_asks_for_gpus")},
         "checkpoint_dir": {"step": Hint("It would only name the directory, and checkpoints are numbered in their order.")},
         "register_trainable": {"warn": Hint("It would only silence a warning.")},

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from mobula._calls.labels import check_selectors
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.air._location import Location, is_remote, is_uri, locate
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory
@@ -44,6 +45,11 @@ class CheckpointConfig:
             raise ValueError(f"checkpoint_frequency cannot be negative: {self.checkpoint_frequency}")
 
 
+@refuse_attributes("controller_failure_limit max_preemption_failures preemption_grace_s relax_collectives_on_preemption")
+# The driver controls a run, so there is no controller that could fail.
+@ray_keywords(
+    hints="controller_failure_limit", refused={"max_preemption_failures": -1, "preemption_grace_s": 0.0, "relax_collectives_on_preemption": False}
+)
 @dataclass
 class FailureConfig:
     """How a run handles failures.
@@ -82,6 +88,8 @@ class SyncConfig:
     sync_artifacts_on_checkpoint: bool = True
 
 
+@refuse_attributes("from_placement_group_factory topology use_tpu")
+@ray_keywords(refused={"topology": None, "use_tpu": False})
 @dataclass
 class ScalingConfig:
     """The number of training workers, and their resources.
@@ -130,6 +138,21 @@ class ScalingConfig:
         return self.worker_resources.get("GPU", 0)
 
     @property
+    def num_tpus_per_worker(self) -> float:
+        """The amount of the custom resource "TPU" of each worker."""
+        return self.worker_resources.get("TPU", 0)
+
+    @property
+    def additional_resources_per_worker(self) -> dict[str, float]:
+        """The resources of each worker other than CPUs and GPUs."""
+        return {name: amount for name, amount in self.worker_resources.items() if name not in ("CPU", "GPU")}
+
+    @property
+    def elasticity_enabled(self) -> bool:
+        """Whether the number of workers may vary."""
+        return self.min_workers != self.max_workers
+
+    @property
     def total_resources(self) -> dict[str, float]:
         """The resources of the whole training run."""
         return self.as_placement_group_factory().required_resources
@@ -146,6 +169,15 @@ class ScalingConfig:
         return PlacementGroupFactory(bundles, self.placement_strategy, bundle_label_selector=[{}, *self._selectors()])
 
 
+@dataclass
+class LoggingConfig:
+    """The level of Ray Train's own log, for ``RunConfig(logging_config=…)``. It has no effect, because Mobula writes no such log."""
+
+    log_level: int | str = "INFO"
+
+
+@refuse_attributes("health_config logging_config storage_context")
+@ray_keywords(hints="logging_config", refused={"health_config": None})  # LoggingConfig says why it is a hint.
 @dataclass
 class RunConfig:
     """The storage, the stopping conditions and the callbacks of a run.

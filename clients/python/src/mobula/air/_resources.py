@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from mobula._calls.labels import check_selectors
+from mobula._options import ray_keywords, refuse_attributes
 
 
+@refuse_attributes("to_placement_group")
 class PlacementGroupFactory:
     """Bundles of resources: the first for a trial's own process, the others for the tasks and actors that it starts."""
 
     bundle_label_selector: list[dict[str, str]] | None = None
     """For each of ``bundles``, the conditions on the labels of its node. It is None if there are no conditions."""
 
+    @ray_keywords(refuse_others=True)
     def __init__(
         self, bundles: Sequence[Mapping[str, float]], strategy: str = "PACK", *, bundle_label_selector: list[dict[str, str]] | None = None
     ) -> None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from mobula import _cloudpickle
+from mobula._options import ray_keywords
 from mobula.air._checkpoint import Checkpoint, checkpoint_at
 from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics, flatten, number, sign
@@ -72,6 +73,7 @@ def read_lines(location: Location) -> Iterator[Metrics]:
                 yield row
 
 
+@ray_keywords(refused={"metrics_dataframe": None})
 @dataclass
 class Result:
     """The last metrics and the latest checkpoint of a run, or its error. ``path`` is the run's directory."""

@@ -7,12 +7,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from mobula._options import refuse_attributes
 from mobula.air._checkpoint import Checkpoint
 from mobula.air._location import Location
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory
 
 
+@refuse_attributes("get_storage")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
     """Describes where a function runs. Outside a trial, the trial's properties are None. Outside a training run, the function is worker 0 of 1."""

@@ -38,6 +38,6 @@ _library.declare(
         "search.optuna search.optuna.optuna_search suggest.optuna": "mobula.tune.search.optuna",
         "stopper stopper.stopper": "mobula.tune.stopper NoopStopper=mobula.tune:Stopper",
         "track": "log=mobula.air:report",
-        "utils utils.util": "mobula.tune.utils flatten_dict=mobula.air._metrics:flatten",
+        "utils utils.util": "mobula.tune.utils",
     },
 )

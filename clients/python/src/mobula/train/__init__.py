@@ -7,14 +7,18 @@ For another framework, give DataParallelTrainer a BackendConfig.
 
 from mobula.air import Checkpoint, CheckpointConfig, FailureConfig, Result, RunConfig, ScalingConfig, SyncConfig, get_checkpoint, get_context
 from mobula.air import Context as TrainContext
+from mobula.air._config import LoggingConfig
 from mobula.train._backend import Backend, BackendConfig
+from mobula.train._boosting import TRAIN_DATASET as TRAIN_DATASET_KEY
 from mobula.train._callbacks import RunContext, TuneReportCallback, UserCallback
 from mobula.train._datasets import DataConfig
 from mobula.train._errors import TrainingFailedError, WorkerGroupError
 from mobula.train._group import WorkerGroup
 from mobula.train._session import (
+    CheckpointConsistencyMode,
     CheckpointUploadMode,
     ReportedCheckpoint,
+    ReportedCheckpointStatus,
     barrier,
     broadcast_from_rank_zero,
     get_all_reported_checkpoints,
@@ -24,8 +28,9 @@ from mobula.train._session import (
 from mobula.train._trainer import DataParallelTrainer
 
 __all__ = [
-    "Backend", "BackendConfig", "Checkpoint", "CheckpointConfig", "CheckpointUploadMode", "DataConfig", "DataParallelTrainer", "FailureConfig",
-    "ReportedCheckpoint", "Result", "RunConfig", "RunContext", "ScalingConfig", "SyncConfig", "TrainContext", "TrainingFailedError",
-    "TuneReportCallback", "UserCallback", "WorkerGroup", "WorkerGroupError", "barrier", "broadcast_from_rank_zero", "get_all_reported_checkpoints",
-    "get_checkpoint", "get_context", "get_dataset_shard", "report",
+    "TRAIN_DATASET_KEY", "Backend", "BackendConfig", "Checkpoint", "CheckpointConfig", "CheckpointConsistencyMode", "CheckpointUploadMode",
+    "DataConfig", "DataParallelTrainer", "FailureConfig", "LoggingConfig", "ReportedCheckpoint", "ReportedCheckpointStatus", "Result", "RunConfig",
+    "RunContext", "ScalingConfig", "SyncConfig", "TrainContext", "TrainingFailedError", "TuneReportCallback", "UserCallback", "WorkerGroup",
+    "WorkerGroupError", "barrier", "broadcast_from_rank_zero", "get_all_reported_checkpoints", "get_checkpoint", "get_context", "get_dataset_shard",
+    "report",
 ]  # fmt: skip

@@ -6,10 +6,13 @@ import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from mobula._options import refuse_attributes
+
 if TYPE_CHECKING:
     from mobula.train._group import WorkerGroup
 
 
+@refuse_attributes("has_replica_groups")
 class Backend:
     """Sets up a framework. Its methods are called in the driver, for every group that starts, and reach the workers through the group.
 
@@ -30,6 +33,7 @@ class Backend:
         """Disconnects the workers after a successful run. After a failed or interrupted run, the workers are killed instead."""
 
 
+@refuse_attributes("framework to_dict")
 class BackendConfig:
     """The settings of a Backend."""
 

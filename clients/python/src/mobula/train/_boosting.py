@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Iterator
 from typing import Any, ClassVar
 
-from mobula._options import unsupported
+from mobula._options import ray_keywords, unsupported
 from mobula.air import Checkpoint, RunConfig, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.train._backend import BackendConfig
@@ -25,6 +25,7 @@ class BoostingTrainer(DataParallelTrainer):
     _backend_config_class: ClassVar[type[BackendConfig]]
     _built_in: ClassVar[staticmethod[[Metrics], None]]
 
+    @ray_keywords(refused={"validation_config": None})
     def __init__(
         self,
         train_loop_per_worker: Callable[[Metrics], object] | Callable[[], object] | None = None,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from mobula import air
+from mobula._options import refuse_attributes
 from mobula.air import Checkpoint, RunConfig, ScalingConfig
 from mobula.air._metrics import Metrics
 
@@ -24,6 +25,7 @@ class RunContext:
         return self.run_config
 
 
+@refuse_attributes("after_health_decision")
 class UserCallback:
     """The base class of a trainer's ``RunConfig(callbacks=...)``. The workers wait while a callback runs, and an exception stops the run."""
 

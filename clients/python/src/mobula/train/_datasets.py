@@ -2,28 +2,53 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
-from mobula._options import unsupported
+from mobula._options import ray_keywords, unsupported
 from mobula.train._deadline import say
 
 if TYPE_CHECKING:
-    from mobula.data import DataIterator, Dataset
+    from mobula.data import DataIterator, Dataset, ExecutionOptions
 
 Datasets: TypeAlias = Mapping[str, "Dataset | Callable[[], Dataset]"]
 
 
+# enable_shard_locality only prefers the blocks on a worker's own node.
+@ray_keywords(hints="enable_shard_locality", refused={"dataset_checkpoint_configs": {}})
 @dataclass
 class DataConfig:
     """Selects the datasets that are split among the workers, in parts of equal length. Every worker reads the other datasets in full."""
 
     datasets_to_split: Literal["all"] | Sequence[str] = "all"
+    execution_options: ExecutionOptions | Mapping[str, ExecutionOptions] | None = None
+    """The limits of the datasets' runs, for all datasets or by name. A dataset without such options keeps its own."""
 
     def __post_init__(self) -> None:
         if isinstance(self.datasets_to_split, str) and self.datasets_to_split != "all":
             raise TypeError(f'datasets_to_split must be "all" or a list of names, not {self.datasets_to_split!r}')
+
+    @staticmethod
+    def default_ingest_options() -> ExecutionOptions:
+        """Returns a copy of the current execution options, to change and to pass as ``execution_options``."""
+        from mobula.data import DataContext
+
+        return copy.deepcopy(DataContext.get_current().execution_options)
+
+    def _with_options(self, name: str, dataset: Dataset) -> Dataset:
+        from mobula.data import ExecutionOptions
+
+        options = self.execution_options.get(name) if isinstance(self.execution_options, Mapping) else self.execution_options
+        if options is None:
+            return dataset
+        if not isinstance(options, ExecutionOptions):
+            raise TypeError(f"execution_options must be an ExecutionOptions, or a dict of them by dataset, not {options!r}")
+        dataset = copy.copy(dataset)
+        dataset.context = dataset.context.copy()
+        dataset.context.execution_options = copy.deepcopy(options)
+        return dataset
 
     def shards(
         self, datasets: Datasets, world_size: int, worker_handles: Sequence[object] | None = None, worker_node_ids: Sequence[str] | None = None
@@ -35,6 +60,7 @@ class DataConfig:
                 raise TypeError(f"datasets[{name!r}] is a {type(dataset).__name__}, not a Dataset: pass other data in train_loop_config")
         return self.configure(made, world_size, worker_handles, worker_node_ids)
 
+    @ray_keywords(refuse_others=True)
     def configure(
         self, datasets: Mapping[str, Dataset], world_size: int, worker_handles: Sequence[object] | None, worker_node_ids: Sequence[str] | None
     ) -> list[dict[str, DataIterator]]:
@@ -46,6 +72,9 @@ class DataConfig:
                 advice = f"every worker would read all rows, so name some of {list(datasets)}"
                 raise unsupported(f"datasets_to_split={unknown}, which names none of the datasets", advice)
             say(f"datasets_to_split names {unknown}, but the datasets are {list(datasets)}; every worker reads the whole of one that is not named")
+        if isinstance(self.execution_options, Mapping) and (unknown := [name for name in self.execution_options if name not in datasets]):
+            say(f"execution_options names {unknown}, but the datasets are {list(datasets)}")
+        datasets = {name: self._with_options(name, dataset) for name, dataset in datasets.items()}
         parts = {
             name: dataset.streaming_split(world_size, equal=True) if name in names else [dataset.iterator()] * world_size
             for name, dataset in datasets.items()

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar, cast
 
 from mobula import air
-from mobula._options import unsupported
+from mobula._options import ray_keywords, unsupported
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
 from mobula.air._location import Location
@@ -45,6 +45,23 @@ class Report(NamedTuple):
     name: str | None
 
 
+class ReportedCheckpointStatus(enum.Enum):
+    """The state of a checkpoint. Mobula runs no validations, so every checkpoint is COMMITTED."""
+
+    COMMITTED = "COMMITTED"
+    PENDING_VALIDATION = "PENDING_VALIDATION"
+    VALIDATED = "VALIDATED"
+    VALIDATION_TIMEOUT = "VALIDATION_TIMEOUT"
+    VALIDATION_FAILED = "VALIDATION_FAILED"
+
+
+class CheckpointConsistencyMode(enum.Enum):
+    """What ``get_all_reported_checkpoints`` waits for. Both conditions hold when ``report`` returns."""
+
+    COMMITTED = "COMMITTED"
+    VALIDATED = "VALIDATED"
+
+
 @dataclass(frozen=True, slots=True)
 class ReportedCheckpoint:
     """A checkpoint that is kept, with the metrics that rank 0 reported with it."""
@@ -52,12 +69,19 @@ class ReportedCheckpoint:
     checkpoint: Checkpoint
     metrics: Metrics
 
+    @property
+    def status(self) -> ReportedCheckpointStatus:
+        """The state of the checkpoint."""
+        return ReportedCheckpointStatus.COMMITTED
+
 
 class CheckpointUploadMode(enum.Enum):
     """With ASYNC the reported directory is deleted once it is stored. In either mode it is stored when ``report`` returns."""
 
     SYNC = "SYNC"
     ASYNC = "ASYNC"
+    NO_UPLOAD = "NO_UPLOAD"
+    """``report`` refuses a checkpoint with this mode."""
 
 
 class Session:
@@ -142,8 +166,10 @@ def report(
     directories of all ranks are merged into one checkpoint. If several ranks have a file with the same name, the lowest rank's file is kept. In a
     Tune trial, the function reports to Tune. Elsewhere it does nothing.
     """
-    if metrics is not None and named:
-        name = next(iter(named))
+    if checkpoint and checkpoint_upload_mode is CheckpointUploadMode.NO_UPLOAD:
+        raise unsupported("CheckpointUploadMode.NO_UPLOAD", "a checkpoint is always copied to the storage of the run")
+    if metrics is not None and (given := [name for name, value in named.items() if name not in ("validation", "checkpoint_upload_fn") or value]):
+        name = given[0]
         raise unsupported(name, f"report() has no option {name!r}, and metrics belong in the dict", error=TypeError)
     resumed = air.get_checkpoint()
     air.report(named if metrics is None else metrics, checkpoint, checkpoint_dir_name)
@@ -181,12 +207,15 @@ def all_gather(data: T) -> list[T]:
     return cast(list[T], session.meet(Event("all_gather", data))) if session else [data]
 
 
-def get_all_reported_checkpoints() -> list[ReportedCheckpoint]:
-    """Returns the checkpoints of this run that are kept, from the oldest to the latest."""
+def get_all_reported_checkpoints(
+    consistency_mode: CheckpointConsistencyMode = CheckpointConsistencyMode.VALIDATED, timeout_s: float | None = None
+) -> list[ReportedCheckpoint]:
+    """Returns the checkpoints of this run that are kept, from the oldest to the latest. It never waits, so the arguments have no effect."""
     session = _current()
     return [ReportedCheckpoint(*entry) for entry in stored(session.context._storage)] if session and session.context._storage else []
 
 
+@ray_keywords(refused={"state_dict": None})
 def get_dataset_shard(dataset_name: str | None = None) -> DataIterator:
     """Returns this worker's shard of one of the trainer's ``datasets``. The name is optional if there is only one. Raises KeyError."""
     shards = session.shards if (session := _current()) else {}

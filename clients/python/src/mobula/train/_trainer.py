@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._options import ray_keywords, unsupported
 from mobula._session.process import session
 from mobula.air import Checkpoint, Context, Result, RunConfig, ScalingConfig
 from mobula.air._config import run_location
@@ -42,6 +42,7 @@ class DataParallelTrainer:
 
     _tunable_loop_keys: tuple[str, ...] = ()  # keys of train_loop_config that a param_space may have at its top
 
+    @ray_keywords(refused={"validation_config": None})
     def __init__(
         self,
         train_loop_per_worker: Callable[[Metrics], object] | Callable[[], object],

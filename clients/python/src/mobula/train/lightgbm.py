@@ -5,17 +5,23 @@ from __future__ import annotations
 import os
 import socket
 from dataclasses import dataclass
+from typing import TYPE_CHECKING, Self
 
 import lightgbm
 
 from mobula.air import Checkpoint, get_checkpoint, get_context
 from mobula.air._metrics import Metrics
+from mobula.air._storage import StrPath
 from mobula.train._backend import Backend, BackendConfig
 from mobula.train._boosting import TRAIN_DATASET, BoostingTrainer, labelled_tables, train_options
 from mobula.train._group import WorkerGroup
+from mobula.train._model_checkpoint import ModelCheckpoint
 from mobula.tune.integration.lightgbm import TuneReportCheckpointCallback as RayTrainReportCallback
 
-__all__ = ["LightGBMConfig", "LightGBMTrainer", "RayTrainReportCallback", "get_network_params"]
+if TYPE_CHECKING:
+    from mobula.data import Preprocessor
+
+__all__ = ["LightGBMCheckpoint", "LightGBMConfig", "LightGBMTrainer", "RayTrainReportCallback", "get_network_params"]
 
 _reserved: socket.socket | None = None  # holds this worker's port until LightGBM is about to listen on it
 _network_params: Metrics = {}  # of this process, if it is a worker
@@ -90,3 +96,18 @@ class LightGBMTrainer(BoostingTrainer):
     def get_model(cls, checkpoint: Checkpoint) -> lightgbm.Booster:
         """Returns the model of a checkpoint."""
         return RayTrainReportCallback.get_model(checkpoint)
+
+
+class LightGBMCheckpoint(ModelCheckpoint):
+    """A checkpoint that has a model of LightGBM."""
+
+    MODEL_FILENAME = "model.txt"
+
+    @classmethod
+    def from_model(cls, booster: lightgbm.Booster, *, preprocessor: Preprocessor | None = None, path: StrPath | None = None) -> Self:
+        """Saves a model in a directory. Without a path, the directory lasts only as long as the returned object."""
+        return cls._create(booster.save_model, preprocessor, path)
+
+    def get_model(self) -> lightgbm.Booster:
+        """Returns the stored model."""
+        return RayTrainReportCallback.get_model(self, self.MODEL_FILENAME)

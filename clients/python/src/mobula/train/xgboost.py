@@ -6,19 +6,24 @@ import contextlib
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any, Self
 
 import xgboost
 
 from mobula._options import unsupported
 from mobula.air import Checkpoint, get_checkpoint, get_context
 from mobula.air._metrics import Metrics
+from mobula.air._storage import StrPath
 from mobula.train._backend import Backend, BackendConfig
 from mobula.train._boosting import BoostingTrainer, labelled_tables, train_options
 from mobula.train._group import WorkerGroup
+from mobula.train._model_checkpoint import ModelCheckpoint
 from mobula.tune.integration.xgboost import TuneReportCheckpointCallback as RayTrainReportCallback
 
-__all__ = ["RayTrainReportCallback", "XGBoostConfig", "XGBoostTrainer"]
+if TYPE_CHECKING:
+    from mobula.data import Preprocessor
+
+__all__ = ["RayTrainReportCallback", "XGBoostCheckpoint", "XGBoostConfig", "XGBoostTrainer"]
 
 _tracker: Any = None  # in the process of rank 0, which introduces the ranks to each other
 _communicator_args: Metrics = {}  # of this process, if it is a worker
@@ -89,3 +94,18 @@ class XGBoostTrainer(BoostingTrainer):
     def get_model(cls, checkpoint: Checkpoint) -> xgboost.Booster:
         """Returns the model of a checkpoint."""
         return RayTrainReportCallback.get_model(checkpoint)
+
+
+class XGBoostCheckpoint(ModelCheckpoint):
+    """A checkpoint that has a model of XGBoost."""
+
+    MODEL_FILENAME = "model.json"
+
+    @classmethod
+    def from_model(cls, booster: xgboost.Booster, *, preprocessor: Preprocessor | None = None, path: StrPath | None = None) -> Self:
+        """Saves a model in a directory. Without a path, the directory lasts only as long as the returned object."""
+        return cls._create(booster.save_model, preprocessor, path)
+
+    def get_model(self) -> xgboost.Booster:
+        """Returns the stored model."""
+        return RayTrainReportCallback.get_model(self, self.MODEL_FILENAME)

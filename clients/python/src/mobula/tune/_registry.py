@@ -113,9 +113,10 @@ def _wrapped(trainable: Any, refs: Mapping[str, mobula.ObjectRef[Any]]) -> Any:
     return call
 
 
-def with_parameters(trainable: T, /, **parameters: object) -> T:
+def with_parameters(trainable: T | None = None, /, **parameters: object) -> T:
     """Returns a trainable whose function, or ``setup``, also gets these arguments. They are stored once, and arrays are shared read-only."""
-    wrapped: T = _wrapped(_runnable(trainable), {name: mobula.put([value]) for name, value in parameters.items()})  # in a list, a ref stays one
+    given: Any = parameters.pop("trainable", None) if trainable is None else trainable  # Otherwise that keyword is one of the arguments.
+    wrapped: T = _wrapped(_runnable(given), {name: mobula.put([value]) for name, value in parameters.items()})  # in a list, a ref stays one
     return wrapped
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune._metric_check import own_metrics
 from mobula.tune._text import shown
@@ -25,6 +26,7 @@ def _titled(columns: Iterable[str] | Mapping[str, str]) -> dict[str, str]:
 class ProgressReporter:
     """The base class of custom progress displays."""
 
+    @ray_keywords(refuse_others=True)
     def setup(self, start_time: float | None = None, total_samples: int | None = None, metric: str | None = None, mode: str | None = None) -> None:
         """Is called before the first trial."""
 
@@ -37,6 +39,7 @@ class ProgressReporter:
         raise NotImplementedError(f"{type(self).__name__} must define report()")
 
 
+@refuse_attributes("DEFAULT_COLUMNS VALID_SUMMARY_TYPES set_search_properties set_start_time set_total_samples")
 @dataclass(kw_only=True, eq=False)
 class CLIReporter(ProgressReporter):
     """Chooses what the table of trials shows.
@@ -65,6 +68,7 @@ class CLIReporter(ProgressReporter):
     _added: dict[str, str] = field(default_factory=dict, init=False, repr=False)
     _reported: float = field(default=-math.inf, init=False, repr=False)
 
+    @ray_keywords(refuse_others=True)
     def setup(self, start_time: float | None = None, total_samples: int | None = None, metric: str | None = None, mode: str | None = None) -> None:
         """Adopts the experiment's metric and mode, unless the reporter has its own."""
         self.metric, self.mode, self._reported = self.metric or metric, self.mode or mode, -math.inf
@@ -125,6 +129,7 @@ class CLIReporter(ProgressReporter):
         return math.inf if value is None else -sign(self.mode) * value
 
 
+@refuse_attributes("display output_queue")
 @dataclass(kw_only=True, eq=False)
 class JupyterNotebookReporter(CLIReporter):
     """Prints the table periodically. With ``overwrite``, it replaces the cell's earlier output."""

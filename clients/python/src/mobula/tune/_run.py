@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, TypedDict, Unpack
 
 from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._options import ray_keywords, refuse_attributes, unsupported
 from mobula.air import Checkpoint, CheckpointConfig, FailureConfig, RunConfig, SyncConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath
@@ -73,9 +73,13 @@ class Options(TypedDict, total=False):
     fail_fast: bool | Literal["raise"]
 
 
+@refuse_attributes(
+    "PUBLIC_KEYS checkpoint_config checkpoint_dir get_trainable_name local_dir local_path path public_spec register_if_needed remote_path stopper"
+)
 class Experiment:
     """A named experiment: a trainable, and options of ``run``."""
 
+    @ray_keywords(refused={"export_formats": []})
     def __init__(self, name: str, run: Tunable, **options: Unpack[Options]) -> None:
         self.name, self.run_identifier = name, run
         self.spec: Metrics = {_OLD_NAMES.get(option, option): value for option, value in options.items()}
@@ -93,6 +97,7 @@ class Experiment:
         return cls(name, **spec)
 
 
+@ray_keywords(refused={"resume_config": None})
 def run(run_or_experiment: Tunable | Experiment, name: str | None = None, **options: Unpack[Options]) -> ExperimentAnalysis:
     """Runs an experiment, as ``Tuner.fit``. Raises TuneError if a trial has failed, unless raise_on_failed_trial is False."""
     analysis = _conduct(run_or_experiment, name, dict(options))
@@ -100,6 +105,7 @@ def run(run_or_experiment: Tunable | Experiment, name: str | None = None, **opti
     return analysis
 
 
+@ray_keywords(hints="concurrent", refused={"resume_config": None})  # Experiments are independent, so their order changes no result.
 def run_experiments(
     experiments: Experiment | Sequence[Experiment] | Mapping[str, Metrics], *scheduler_first: TrialScheduler, **options: Unpack[Options]
 ) -> list[Trial]:

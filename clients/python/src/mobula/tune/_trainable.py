@@ -13,6 +13,7 @@ from typing import Any
 
 from mobula import _cloudpickle
 from mobula._annotations import read_signature
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.air import Checkpoint, PlacementGroupFactory, get_context
 from mobula.air._checkpoint import DICT_FILE, checkpoint_at
 from mobula.air._location import Location, locate
@@ -40,6 +41,7 @@ class Saved:
         return os.fspath(self.checkpoint)
 
 
+@refuse_attributes("export_model get_auto_filled_metrics get_current_ip_pid get_state is_actor resource_help train_buffered")
 class Trainable:
     """The base class for training that runs in steps, and can be saved between steps.
 
@@ -54,6 +56,7 @@ class Trainable:
                 if old in vars(cls) and new not in vars(cls):
                     setattr(cls, new, vars(cls)[old])
 
+    @ray_keywords(refused={"logger_creator": None, "storage": None})
     def __init__(self, config: Metrics | None = None) -> None:
         self.config: Any = {} if config is None else config
         self._trial_context = get_context()
@@ -138,6 +141,7 @@ class Trainable:
                 Checkpoint(directory).to_dict() if Path(directory, DICT_FILE).exists() else str(Path(directory, state.get("file", "")))
             )
 
+    @ray_keywords(refused={"logger_creator": None, "storage": None})
     def reset(self, new_config: Metrics) -> bool:
         """Starts over with another configuration, if ``reset_config`` succeeds."""
         self.config = new_config

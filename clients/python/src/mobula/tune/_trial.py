@@ -7,6 +7,7 @@ import os
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from mobula._options import refuse_attributes
 from mobula.air import Checkpoint, CheckpointConfig, PlacementGroupFactory
 from mobula.air._keeper import Keeper
 from mobula.air._location import Location, locate
@@ -53,6 +54,13 @@ class _Series:
         return {"min": self.least, "max": self.greatest, "avg": self.total / self.count, "last": self.recent[-1], **means}
 
 
+@refuse_attributes(
+    "checkpoint_at_end checkpoint_freq create_placement_group_factory from_directory from_json_state generate_id get_json_state "
+    "get_ray_actor_ip get_trainable_cls handle_error init_local_path init_logdir invalidate_json_state is_restoring is_saving "
+    "latest_checkpoint_result local_dir metric_n_steps node_ip num_failures_after_restore on_checkpoint on_restore pickled_error_file reset "
+    "resolve_config_placeholders restore_run_metadata set_config set_experiment_tag set_location set_ray_actor set_status set_storage "
+    "should_checkpoint should_recover should_stop update_last_result update_resources"
+)
 @dataclass(eq=False, repr=False)
 class Trial:
     """A trial, as callbacks, schedulers and ``ExperimentAnalysis`` see it.
@@ -131,6 +139,36 @@ class Trial:
         return self._staging or self.path
 
     logdir = local_path
+
+    @property
+    def local_experiment_path(self) -> str:
+        """The directory that contains ``local_path``."""
+        return os.path.dirname(self.local_path)
+
+    @property
+    def remote_experiment_path(self) -> str:
+        """The directory of the experiment in the storage."""
+        return os.path.dirname(self.path)
+
+    @property
+    def experiment_dir_name(self) -> str:
+        """The name of the experiment's directory."""
+        return os.path.basename(self.remote_experiment_path)
+
+    @property
+    def has_reported_at_least_once(self) -> bool:
+        """Whether the trial has a result."""
+        return "training_iteration" in self.last_result
+
+    def has_checkpoint(self) -> bool:
+        """Reports whether the trial has a checkpoint."""
+        return self.checkpoint is not None
+
+    def get_error(self) -> BaseException | None:
+        """Returns the exception of a trial that has failed."""
+        return self.error
+
+    get_pickled_error = get_error
 
     def __repr__(self) -> str:
         return self.custom_trial_name or f"{self.trainable_name}_{self.trial_id}"

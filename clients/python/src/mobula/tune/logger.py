@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics
 from mobula.tune._callback import Callback
 from mobula.tune._trial import Trial
@@ -54,6 +55,7 @@ class LoggerCallback(Callback):
         self.log_trial_end(trial, failed=True)
 
 
+@refuse_attributes("update_config")
 class JsonLoggerCallback(LoggerCallback):
     """Has no effect, because every trial writes result.json."""
 
@@ -62,6 +64,7 @@ class CSVLoggerCallback(LoggerCallback):
     """Has no effect, because every trial writes progress.csv."""
 
 
+@refuse_attributes("VALID_HPARAMS VALID_NP_HPARAMS")
 class TBXLoggerCallback(LoggerCallback):
     """Has no effect, because every trial writes TensorBoard events."""
 

@@ -8,6 +8,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Collection
 
+from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics, number, sign
 
 __all__ = [
@@ -32,6 +33,7 @@ class Stopper:
         return False
 
 
+@refuse_attributes("is_valid_function")
 class FunctionStopper(Stopper):
     """Stops a trial when a function of its id and its result returns True."""
 
@@ -139,3 +141,7 @@ class ExperimentPlateauStopper(Stopper):
     def stop_all(self) -> bool:
         """Reports whether the plateau has lasted."""
         return self._flat_for >= self._patience
+
+    def has_plateaued(self) -> bool:
+        """Reports whether the best values are on a plateau, however briefly."""
+        return self._flat_for > 0

@@ -1,12 +1,44 @@
-"""Helpers that test a trainable before you use it in an experiment."""
+"""Functions for nested configurations, and a test of a trainable."""
 
+import copy
 import tempfile
+import time
+from collections.abc import Mapping
 
 import mobula
 from mobula.air._metrics import Metrics
 from mobula.tune._trainable import Trainable
 
-__all__ = ["validate_save_restore"]
+__all__ = ["date_str", "flatten_dict", "merge_dicts", "validate_save_restore"]
+
+
+def date_str() -> str:
+    """Returns the local time as text for the name of a directory."""
+    return time.strftime("%Y-%m-%d_%H-%M-%S")
+
+
+def flatten_dict(dt: Mapping[str, object], delimiter: str = "/", prevent_delimiter: bool = False, flatten_list: bool = False) -> Metrics:
+    """Returns the values of nested dicts by their paths.
+
+    With ``flatten_list``, the indexes of lists count as keys. With ``prevent_delimiter``, a key that contains the delimiter is a ValueError.
+    """
+    flat: Metrics = {}
+    for key, value in dt.items():
+        if prevent_delimiter and delimiter in str(key):
+            raise ValueError(f"the key {key!r} contains the delimiter {delimiter!r}")
+        if flatten_list and isinstance(value, list):
+            value = dict(enumerate(value))
+        if isinstance(value, dict):
+            flat.update({f"{key}{delimiter}{path}": leaf for path, leaf in flatten_dict(value, delimiter, prevent_delimiter, flatten_list).items()})
+        else:
+            flat[str(key)] = value
+    return flat
+
+
+def merge_dicts(d1: Metrics, d2: Metrics) -> Metrics:
+    """Returns a deep copy of the first dict, updated with the second dict. Nested dicts are merged in the same way."""
+    inner = {key: merge_dicts(d1[key], value) for key, value in d2.items() if isinstance(value, dict) and isinstance(d1.get(key), dict)}
+    return {**copy.deepcopy(d1), **d2, **inner}
 
 
 def validate_save_restore(trainable_cls: type[Trainable], config: Metrics | None = None, num_gpus: float = 0) -> bool:

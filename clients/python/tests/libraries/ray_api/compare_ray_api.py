@@ -24,6 +24,8 @@ CREATED_BY_THE_LIBRARY = {
     "serve": "Application Deployment DeploymentHandle DeploymentResponse DeploymentResponseGenerator DeploymentStatusOverview ReplicaContext "
     "BackPressureError DeploymentUnavailableError ReplicaUnavailableError RequestCancelledError",
 }
+# Released versions of Mobula have fixed another order for the fields of these classes. docs/libraries/train.md states that limit.
+OWN_ORDER = {"Result", "RunConfig", "ScalingConfig"}
 
 
 def names_the_bridge(error):
@@ -143,7 +145,7 @@ class Comparison:
                     self.problems.append(f"{path}(**{name}): raises a bare TypeError")
             elif name not in covered and not refuses_others:
                 self.problems.append(f"{path}({name}): " + (f"may be swallowed by **{rest.name}" if rest else "raises a bare TypeError"))
-            elif kind == "POSITIONAL_OR_KEYWORD" and positional[index : index + 1] not in ([], [name]):
+            elif kind == "POSITIONAL_OR_KEYWORD" and positional[index : index + 1] not in ([], [name]) and value.__name__ not in OWN_ORDER:
                 self.problems.append(f"{path}({name}): a positional argument would become {positional[index]}")
 
 

@@ -5,25 +5,26 @@ from __future__ import annotations
 import contextlib
 import datetime
 import os
-import shutil
 import socket
-import tempfile
-import weakref
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self
 
+from mobula._options import ray_keywords
 from mobula.air import Checkpoint, RunConfig, ScalingConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.train._backend import Backend, BackendConfig
 from mobula.train._datasets import DataConfig, Datasets
 from mobula.train._group import WorkerGroup
+from mobula.train._model_checkpoint import ModelCheckpoint
 from mobula.train._network import interface_of, listen
 from mobula.train._trainer import DataParallelTrainer
 from mobula.train.torch._devices import get_device
 
 if TYPE_CHECKING:
     import torch
+
+    from mobula.data import Preprocessor
 
 
 @dataclass
@@ -114,6 +115,7 @@ def _on_device() -> Iterator[torch.device]:
 class TorchTrainer(DataParallelTrainer):
     """A DataParallelTrainer whose workers are the ranks of torch.distributed's default process group."""
 
+    @ray_keywords(refused={"validation_config": None})
     def __init__(
         self,
         train_loop_per_worker: Callable[[Metrics], object] | Callable[[], object],
@@ -140,33 +142,30 @@ class TorchTrainer(DataParallelTrainer):
         )
 
 
-class TorchCheckpoint(Checkpoint):
+class TorchCheckpoint(ModelCheckpoint):
     """A checkpoint that consists of one ``torch.save`` file. A new file lasts only as long as the object, so pass the object to ``report``."""
 
     MODEL_FILENAME = "model.pt"
 
     @classmethod
-    def from_state_dict(cls, state_dict: Mapping[str, object]) -> Self:
+    def from_state_dict(cls, state_dict: Mapping[str, object], *, preprocessor: Preprocessor | None = None) -> Self:
         """Returns a checkpoint of weights, without the prefix that DistributedDataParallel gives their names."""
-        return cls._of({name.removeprefix("module."): value for name, value in state_dict.items()})
+        return cls._of({name.removeprefix("module."): value for name, value in state_dict.items()}, preprocessor)
 
     @classmethod
-    def from_model(cls, model: torch.nn.Module) -> Self:
+    def from_model(cls, model: torch.nn.Module, *, preprocessor: Preprocessor | None = None) -> Self:
         """Returns a checkpoint of a whole model, with its class."""
         from torch.nn.parallel import DistributedDataParallel
 
-        return cls._of(model.module if isinstance(model, DistributedDataParallel) else model)
+        return cls._of(model.module if isinstance(model, DistributedDataParallel) else model, preprocessor)
 
     @classmethod
-    def _of(cls, value: object) -> Self:
+    def _of(cls, value: object, preprocessor: Preprocessor | None) -> Self:
         import torch
 
         from mobula import _cloudpickle
 
-        checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
-        weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
-        torch.save(value, os.path.join(checkpoint.path, cls.MODEL_FILENAME), pickle_module=_cloudpickle)
-        return checkpoint
+        return cls._create(lambda file: torch.save(value, file, pickle_module=_cloudpickle), preprocessor)
 
     def get_model(self, model: torch.nn.Module | None = None) -> torch.nn.Module:
         """Returns the stored model, or the given one with the stored weights. Like any pickle, the file must be trusted."""

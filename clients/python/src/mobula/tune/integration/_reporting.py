@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
+from mobula._options import ray_keywords
 from mobula.air import Checkpoint, get_context, report
 from mobula.air._metrics import Metrics
 from mobula.tune._text import warn
@@ -38,6 +39,7 @@ class BoosterReporter:
     CHECKPOINT_NAME = ""
     _warned = False
 
+    @ray_keywords(refuse_others=True)
     def __init__(
         self,
         metrics: Names = None,

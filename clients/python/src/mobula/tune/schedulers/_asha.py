@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import bisect
 import math
+import pickle
+from pathlib import Path
 
+from mobula import _cloudpickle
 from mobula.air._metrics import Metrics
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers._scheduler import Controller, Ranking, quantile
@@ -41,6 +44,14 @@ class ASHAScheduler(Ranking):
             self._rungs.append(self._rungs[-1] * reduction_factor)
         self._scores: dict[tuple[int, int], list[float]] = {}  # sorted, by bracket and rung
         self._places: dict[str, tuple[int, int]] = {}  # each trial's bracket and its next rung
+
+    def save(self, checkpoint_path: str) -> None:
+        """Writes the settings and the recorded results to a file."""
+        Path(checkpoint_path).write_bytes(_cloudpickle.dumps(vars(self)))
+
+    def restore(self, checkpoint_path: str) -> None:
+        """Reads what ``save`` wrote. The file is a pickle, so it must be trusted."""
+        vars(self).update(pickle.loads(Path(checkpoint_path).read_bytes()))
 
     def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
         """Decides whether a trial that has reached a rung continues."""

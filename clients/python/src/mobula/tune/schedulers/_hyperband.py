@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.air._metrics import Metrics
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers._scheduler import Controller, Ranking
@@ -20,6 +21,7 @@ class _Bracket:
     arrived: dict[Trial, float] = field(default_factory=dict)  # the scores at the milestone
 
 
+@refuse_attributes("state")
 class HyperBandScheduler(Ranking):
     """Pauses the trials of a bracket at a milestone, and lets the best 1/reduction_factor continue to the next.
 
@@ -76,6 +78,7 @@ class HyperBandScheduler(Ranking):
         bracket.arrived[trial] = score
         return self.PAUSE
 
+    @ray_keywords(refused={"allow_recurse": True})
     def choose_trial_to_run(self, tune_controller: Controller) -> Trial | None:
         """Halves the brackets whose trials have all arrived, and returns a trial that has not reached its milestone."""
         live = tune_controller.get_live_trials()

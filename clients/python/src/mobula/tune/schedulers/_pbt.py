@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics
 from mobula.tune._errors import TuneError
 from mobula.tune._text import to_json, warn
@@ -36,6 +37,7 @@ def _check(mutations: Metrics) -> None:
             raise TypeError(f"hyperparam_mutations[{name!r}] must be a list of values, a domain, a function or a dict of those, not {values!r}")
 
 
+@refuse_attributes("last_scores reset_stats")
 class PopulationBasedTraining(Ranking):
     """After each interval, one of the worst trials copies the checkpoint and the configuration of one of the best, and perturbs the configuration.
 

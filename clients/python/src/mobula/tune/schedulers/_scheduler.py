@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final, Protocol
 
+from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune._trial import Trial
 
@@ -31,6 +32,7 @@ class Controller(Protocol):
         """Makes a paused or pausing trial resume from the latest checkpoint of another trial, with a new configuration."""
 
 
+@refuse_attributes("NOOP restore save")
 class TrialScheduler:
     """The base class of schedulers, which lets every trial finish.
 
@@ -40,6 +42,9 @@ class TrialScheduler:
     CONTINUE: Final = "CONTINUE"
     PAUSE: Final = "PAUSE"
     STOP: Final = "STOP"
+
+    supports_buffered_results = False
+    """Results always reach a scheduler one at a time."""
 
     _metric: str | None = None
     _mode: str | None = None
@@ -53,6 +58,10 @@ class TrialScheduler:
         """Adopts the experiment's metric and mode, unless the scheduler has its own."""
         self._metric, self._mode = self._metric or metric, self._mode or mode
         return True
+
+    def debug_string(self) -> str:
+        """Returns a line that names the scheduler."""
+        return f"Using {type(self).__name__}."
 
     def on_trial_add(self, tune_controller: Controller, trial: Trial) -> None:
         """Is called for a new trial."""

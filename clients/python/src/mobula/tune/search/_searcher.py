@@ -11,6 +11,7 @@ from typing import Final
 
 from mobula import _cloudpickle
 from mobula._annotations import read_signature
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.air._location import locate
 from mobula.air._metrics import Metrics, lookup, number
 from mobula.air._storage import StrPath
@@ -20,6 +21,7 @@ TRIAL_INDEX = "__trial_index__"
 """The key under which a Repeater puts the number of the repetition into a configuration."""
 
 
+@refuse_attributes("CKPT_FILE_TMPL add_evaluated_point add_evaluated_trials get_state set_max_concurrency set_state")
 class Searcher:
     """The base class of searchers, which suggest configurations and receive their results. The driver calls one method at a time."""
 
@@ -64,6 +66,12 @@ class Searcher:
         """Reads what ``save`` wrote."""
         vars(self).update(pickle.loads(Path(checkpoint_path).read_bytes()))
 
+    @ray_keywords(hints="session_str")  # It only names the file, and restore_from_dir reads the latest state.
+    def save_to_dir(self, checkpoint_dir: StrPath) -> None:
+        """Saves the state for ``restore_from_dir``, in a directory that may be a URI."""
+        with locate(checkpoint_dir).writing() as directory:
+            self.save(os.path.join(directory, STATE_FILE))
+
     def restore_from_dir(self, checkpoint_dir: StrPath) -> None:
         """Restores the state that a searcher saved in the directory of an experiment, which may be a URI."""
         with tempfile.TemporaryDirectory() as directory:
@@ -98,6 +106,7 @@ class _Wrapper(Searcher):
             self.searcher._renew_space(space)
 
 
+@refuse_attributes("on_pause on_unpause")
 class ConcurrencyLimiter(_Wrapper):
     """Limits a searcher to max_concurrent unfinished trials. With ``batch``, all of them finish before the next trial starts."""
 
@@ -166,6 +175,7 @@ class Repeater(_Wrapper):
         self._groups[trial_id] = self._group
         return {**self._values, TRIAL_INDEX: len(self._group) - 1} if self._set_index else self._values
 
+    @ray_keywords(refuse_others=True)
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Passes the mean to the searcher when the last repetition has finished."""
         metric, group = str(self.metric), self._groups.pop(trial_id)

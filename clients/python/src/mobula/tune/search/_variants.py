@@ -7,10 +7,15 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics
 from mobula.tune.search import _space
 
 
+@refuse_attributes(
+    "CKPT_FILE_TMPL add_configurations get_state has_checkpoint is_finished metric next_trial on_trial_complete on_trial_result "
+    "restore_from_dir save_to_dir set_finished set_search_properties set_state total_samples"
+)
 @dataclass
 class BasicVariantGenerator:
     """Tries the whole grid once for each sample, and draws the other values at random. It is the default searcher.

@@ -7,7 +7,7 @@ import random
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._options import unsupported
+from mobula._options import refuse_attributes, unsupported
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune.search import _space
 from mobula.tune.search._axes import Span, axes
@@ -52,6 +52,7 @@ def _scaled(span: Span, value: float) -> float:
     return math.log(value) if span.log else float(value)
 
 
+@refuse_attributes("convert_search_space optimizer register_analysis")
 class BayesOptSearch(Searcher):
     """Asks bayesian-optimization for configurations. A trial without a finite result counts as the worst so far.
 

@@ -7,6 +7,7 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
+from mobula._options import refuse_attributes
 from mobula.air._metrics import Metrics, lookup, number, sign
 from mobula.tune.search import _space
 from mobula.tune.search._axes import Span, axes
@@ -34,6 +35,7 @@ def _expression(name: str, axis: Span | Categorical) -> object:
     return hp.loguniform(name, math.log(lower), math.log(upper)) if axis.log else hp.uniform(name, lower, upper)
 
 
+@refuse_attributes("convert_search_space")
 class HyperOptSearch(Searcher):
     """Asks Hyperopt for configurations.
 

@@ -7,7 +7,7 @@ import warnings
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from mobula._options import unsupported
+from mobula._options import refuse_attributes, unsupported
 from mobula.air._metrics import Metrics, flatten, lookup, number, sign
 from mobula.tune._text import warn
 from mobula.tune.search import _space
@@ -53,6 +53,7 @@ def _listed(value: Any) -> list[Any]:
     return list(value) if isinstance(value, list | tuple) else [value]
 
 
+@refuse_attributes("convert_search_space")
 class OptunaSearch(Searcher):
     """Asks an Optuna study for configurations.
 
@@ -134,6 +135,27 @@ class OptunaSearch(Searcher):
                 else:
                     self._ot_study.enqueue_trial(params)
         return self._ot_study
+
+    def add_evaluated_point(
+        self,
+        parameters: Metrics,
+        value: float | Sequence[float],
+        error: bool = False,
+        pruned: bool = False,
+        intermediate_values: Sequence[float] | None = None,
+    ) -> None:
+        """Adds a result from elsewhere to the study. Raises RuntimeError unless the searcher has its space, as a dict."""
+        if not self._distributions:
+            raise RuntimeError("add_evaluated_point needs the search space: pass it to OptunaSearch as a dict")
+        trials = _optuna().trial
+        known = trials.create_trial(
+            state=trials.TrialState["FAIL" if error else "PRUNED" if pruned else "COMPLETE"],
+            params=self._params(parameters),
+            distributions=self._distributions,
+            values=None if error else _listed(value),
+            intermediate_values=dict(enumerate(intermediate_values or ())),
+        )
+        self.study.add_trial(known)
 
     def _params(self, point: Metrics) -> Metrics:
         params = {name: value for name, value in flatten(point).items() if self._define or name in self._distributions}

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, Self
 
 from mobula._annotations import read_signature
+from mobula._options import refuse_attributes
 
 
 def seed_from(random_state: object = None) -> int:
@@ -22,6 +23,7 @@ def seed_from(random_state: object = None) -> int:
     return int(source.random() * 2**53) if hasattr(source, "random") else int(source)
 
 
+@refuse_attributes("sample")
 class Sampler:
     """How values are spread over a domain."""
 
@@ -93,6 +95,7 @@ class Quantized(Sampler):
         return float(f"{count * self.q:.15g}")  # 3 * 0.1 is to be 0.3
 
 
+@refuse_attributes("domain_str is_valid set_sampler")
 class Domain:
     """The values of one hyperparameter."""
 
@@ -102,6 +105,14 @@ class Domain:
     def get_sampler(self) -> Sampler:
         """Returns how the values are spread."""
         return self.sampler or self.default_sampler_cls()
+
+    def is_grid(self) -> bool:
+        """Returns False, because ``grid_search`` returns a dict instead of a domain."""
+        return False
+
+    def is_function(self) -> bool:
+        """Reports whether the domain comes from ``sample_from``."""
+        return isinstance(self, Function)
 
     def cast(self, value: Any) -> Any:
         """Returns a value as the domain's type."""
@@ -206,6 +217,7 @@ class Integer(_Range):
         return math.floor(value)
 
 
+@refuse_attributes("grid")
 class Categorical(Domain):
     """One of a list of values."""
 
@@ -223,6 +235,11 @@ class Categorical(Domain):
     def is_valid(self, value: object) -> bool:
         """Reports whether a value is one of the list."""
         return value in self.categories
+
+    @property
+    def domain_str(self) -> str:
+        """The values as text."""
+        return str(self.categories)
 
     def __len__(self) -> int:
         return len(self.categories)
