@@ -433,6 +433,8 @@ def _fill_strategy(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
     elif type(strategy) is Capture:
         _fill_group(out, strategy, -1, True)
     elif isinstance(strategy, NodeAffinitySchedulingStrategy):
+        if strategy._fail_on_unavailable:
+            raise ValueError("Mobula does not support _fail_on_unavailable: work waits for a busy node, so use wait with a timeout, and cancel")
         try:
             node_id = bytes.fromhex(strategy.node_id)
         except ValueError:

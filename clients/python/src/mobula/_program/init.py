@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from mobula._program import exit_status
+from mobula._program import exit_status, ray_options
 from mobula._program.failure import current_failure
 from mobula._session.process import check_running, process, raise_file_limit
 
@@ -22,14 +22,6 @@ if TYPE_CHECKING:
     from mobula._session.session import Session
 
     _Opened = tuple[Session, NodeProcess | Relay | None, dict[str, Any]]  # the session, the process that stops with it, and its runtime environment
-
-# Options of ray.init that have no effect in Mobula. They are accepted so that Ray programs run unchanged.
-_HARMLESS = frozenset({
-    "allow_multiple", "cgroup_path", "configure_logging", "enable_resource_isolation",
-    "job_config", "logging_format", "logging_level", "proxy_server_url", "system_reserved_cpu", "system_reserved_memory",
-    "_driver_object_store_memory", "_enable_object_reconstruction", "_node_ip_address", "_node_name",
-    "_plasma_directory", "_redis_password", "_redis_username", "_skip_env_hook",
-})  # fmt: skip
 
 _LAST_OUTPUT_SECONDS = 15.0
 """How long shutdown waits for the node to send the last lines of workers, and then for them to be printed. It allows for an overloaded machine."""
@@ -124,7 +116,7 @@ def init(
             no effect.
         options: ``_tracing_startup_hook`` is a "module:function" that sets up OpenTelemetry in the driver and in workers. ``_metrics_export_port`` is
             the port at which a new node serves Prometheus metrics. ``logging_config`` is a `mobula.ray.LoggingConfig` for the driver and the workers.
-            Ray's other options have no effect.
+            ``_node_name`` names a new node. The options for resource isolation raise ValueError, and Ray's other options have no effect.
 
     Raises:
         RuntimeError: a session is already open, or an option is unknown.
@@ -134,9 +126,7 @@ def init(
     """
     process.forked = False  # a forked child may open its own session
     check_running()
-    unknown = [k for k in options if k not in _HARMLESS and k not in ("_tracing_startup_hook", "_metrics_export_port", "logging_config")]
-    if unknown:
-        raise RuntimeError(f"Unknown keyword argument(s): {', '.join(unknown)}")
+    ray_options.check(options)
     if local_mode:
         raise RuntimeError("`local_mode` is no longer supported: run the functions themselves to debug them in one process.")
     if not isinstance(_system_config or {}, dict):
@@ -178,6 +168,10 @@ def init(
         if directory is None:  # a running node has its own settings
             settings |= dashboard.node_settings(wants_dashboard, dashboard_host, dashboard_port, history_dir)
             settings |= spilling(object_spilling_directory or _temp_dir, _system_config or {})
+        if options.get("_node_name") and directory is None:  # a running node has its own name
+            from mobula._program.cluster import NODE_NAME
+
+            labels = {**(labels or {}), NODE_NAME: options["_node_name"]}
         if labels:
             settings["Labels"] = {str(k): str(v) for k, v in labels.items()}
         if log_to_driver is None:
@@ -185,7 +179,8 @@ def init(
         if options.get("_metrics_export_port") is not None and directory is None:  # a running node has its own port
             settings["MetricsPort"] = int(options["_metrics_export_port"])
         config = getattr(options.get("job_config"), "runtime_env", None)
-        hook, logging_config = options.get("_tracing_startup_hook"), options.get("logging_config")
+        hook = options.get("_tracing_startup_hook")
+        logging_config = options.get("logging_config") or getattr(options.get("job_config"), "py_logging_config", None)
         context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
         if wants_dashboard and remote.is_remote(address):
             dashboard.announce_remote(context.dashboard_url)

@@ -19,6 +19,9 @@ class JobConfig:
     metadata: dict[str, str] = field(default_factory=dict)
     code_search_path: list[str] | None = None
     default_actor_lifetime: str = "non_detached"
+    jvm_options: list[str] | None = None
+    """It has no effect, because there are no Java workers."""
+    py_logging_config: LoggingConfig | None = None
 
     def __post_init__(self) -> None:
         if self.default_actor_lifetime not in ("detached", "non_detached"):
@@ -33,6 +36,20 @@ class JobConfig:
     def set_runtime_env(self, runtime_env: dict[str, Any] | None, validate: bool = False) -> None:
         """Replaces the runtime environment."""
         self.runtime_env = runtime_env
+
+    def set_py_logging_config(self, logging_config: LoggingConfig | None = None) -> None:
+        """Sets the logging of the driver and the workers, unless ``init`` gets its own ``logging_config``."""
+        self.py_logging_config = logging_config
+
+    def set_default_actor_lifetime(self, default_actor_lifetime: str) -> None:
+        """Sets the lifetime of actors that have no such option. ``init`` refuses "detached"."""
+        self.default_actor_lifetime = default_actor_lifetime
+        self.__post_init__()
+
+    @classmethod
+    def from_json(cls, job_config_json: dict[str, Any]) -> JobConfig:
+        """Returns the configuration whose fields a dict has."""
+        return cls(**{name: value for name, value in job_config_json.items() if value is not None})
 
     def set_ray_namespace(self, ray_namespace: str) -> None:
         """Sets the namespace of the job."""

@@ -1,4 +1,4 @@
-"""Finds the names, keywords and settings of Ray's libraries that Mobula neither implements, accepts as hints nor refuses with advice.
+"""Finds the names, keywords and settings of Ray that Mobula neither implements, accepts as hints nor refuses with advice.
 
 `python compare_ray_api.py FILE LIBRARY` prints them, for a file from read_ray_api.py. With `--refused`, it also prints the refused names.
 """
@@ -16,16 +16,23 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 
 import option_search
 
+from mobula._calls import options
+from mobula._program import init, ray_options
+from mobula._runtime_env import fields
+
 # Programs receive instances of these classes and never create them, so their constructors are not compared.
 CREATED_BY_THE_LIBRARY = {
+    "core": "",
     "data": "Dataset MaterializedDataset DataIterator GroupedData Schema",
     "train": "ReportedCheckpoint Backend",
     "tune": "Trial",
     "serve": "Application Deployment DeploymentHandle DeploymentResponse DeploymentResponseGenerator DeploymentStatusOverview ReplicaContext "
     "BackPressureError DeploymentUnavailableError ReplicaUnavailableError RequestCancelledError",
 }
-# Released versions of Mobula have fixed another order for the fields of these classes. docs/libraries/train.md states that limit.
-OWN_ORDER = {"Result", "RunConfig", "ScalingConfig"}
+# Released versions of Mobula have fixed another order for the fields of these classes. The manual states that limit.
+OWN_ORDER = {"JobConfig", "Result", "RunConfig", "ScalingConfig"}
+# Parameters that the core accepts and does not read.
+CORE_HINTS = {("JobConfig.set_runtime_env", "validate")}  # init always validates the environment.
 
 
 def names_the_bridge(error):
@@ -34,6 +41,8 @@ def names_the_bridge(error):
 
 def listed_options(library):
     """Returns the options in the library's table as (function or class, option). test_option_table.py checks each of them."""
+    if library == "core":
+        return {("init", name) for name in ray_options.APPLIED | ray_options.HINTS | ray_options.REFUSED} | CORE_HINTS
     listed = set()
     for name in {"data": ["data"], "serve": []}.get(library, ["train", "tune"]):
         table = option_search.table_of(name)
@@ -136,11 +145,14 @@ class Comparison:
             covered |= typed_keywords(function, rest) | {option for owner, option in self._listed if owner == value.__qualname__}
         refuses_others = declared is not None and declared.own is not None
         positional = [each.name for each in ours if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)]
+        unread = unread_parameters(function)
         for index, parameter in enumerate(theirs):
             name, kind = parameter["name"], parameter["kind"]
             if name.startswith("_") or kind in ("VAR_POSITIONAL", "POSITIONAL_ONLY"):
                 continue
-            if kind == "VAR_KEYWORD":
+            if name in unread and (value.__qualname__, name) not in self._listed:
+                self.problems.append(f"{path}({name}): accepted and never read")
+            elif kind == "VAR_KEYWORD":
                 if not rest and not refuses_others:
                     self.problems.append(f"{path}(**{name}): raises a bare TypeError")
             elif name not in covered and not refuses_others:
@@ -149,10 +161,37 @@ class Comparison:
                 self.problems.append(f"{path}({name}): a positional argument would become {positional[index]}")
 
 
+def unread_parameters(function):
+    """Returns the parameters that a function of Serve or of the core ignores. The other libraries have their tables for that."""
+    if not inspect.isfunction(function) or re.match(r"mobula\.(air|data|train|tune)\b", function.__module__):
+        return set()
+    if (tree := option_search._definition(function)) is None or option_search._is_hook(function):
+        return set()
+    return set(inspect.signature(function).parameters) - {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
+
+
+def unknown_core_options(theirs):
+    """Yields the options that are in none of the tables by which the core applies or refuses them."""
+    ours = {
+        "init": {*inspect.signature(init.init).parameters, *ray_options.APPLIED, *ray_options.HINTS, *ray_options.REFUSED},
+        "task": options.TASK,
+        "actor": options.ACTOR,
+        "method": options.METHOD,
+        # The three private keys only choose the build of Ray that is installed into an environment.
+        "runtime_env": {*fields.FIELDS, *fields._REFUSED, "_inject_current_ray", "_ray_commit", "_ray_release"},
+        "runtime_env config": fields.RuntimeEnvConfig.known_fields,
+    }
+    for kind, names in theirs.items():
+        assert names, f"found no options of {kind} in Ray"
+        yield from (f"ray.{kind}({name}): unknown to the core" for name in names if name not in ours[kind])
+
+
 def compare(api, library):
     comparison = Comparison(listed_options(library), CREATED_BY_THE_LIBRARY[library].split())
     for path, description in api[library].items():
         comparison.name(path, description)
+    if library == "core":
+        comparison.problems += unknown_core_options(api["core options"])
     return comparison
 
 

@@ -5,6 +5,8 @@ import enum
 import importlib
 import inspect
 import json
+import operator
+import re
 import sys
 from pathlib import Path
 
@@ -16,6 +18,12 @@ MODULES = {
     "integration.lightgbm integration.ray_train integration.xgboost",
     "serve": "config context exceptions handle metrics schema",
 }
+CORE = """
+    init shutdown get put wait cancel kill get_actor timeline job_config.JobConfig
+    util.placement_group util.get_placement_group util.remove_placement_group util.placement_group_table
+    util.scheduling_strategies.NodeAffinitySchedulingStrategy util.scheduling_strategies.NodeLabelSchedulingStrategy
+    util.scheduling_strategies.PlacementGroupSchedulingStrategy
+"""
 
 
 def literal(value):
@@ -72,12 +80,32 @@ def settings(instance):
     return {name: literal(getattr(instance, name)) for name in names if hasattr(instance, name) and not callable(getattr(instance, name))}
 
 
+def core_options(ray):
+    """Returns the options that no signature shows."""
+    from ray._common import ray_option_utils
+
+    try:
+        ray.method(unknown=1)
+    except AssertionError as error:  # It lists the valid options.
+        method = re.findall(r"'(\w+)'", str(error).rpartition("[")[2])
+    return {
+        "init": re.findall(r'\bkwargs\.pop\(\s*"(\w+)"', inspect.getsource(ray.init)),
+        "task": list(ray_option_utils.task_options),
+        "actor": list(ray_option_utils.actor_options),
+        "method": method,
+        "runtime_env": sorted(ray.runtime_env.RuntimeEnv.known_fields),
+        "runtime_env config": sorted(ray.runtime_env.RuntimeEnvConfig.known_fields),
+    }
+
+
 def main():
     import ray.data
 
     api = {name: library(name) for name in MODULES}
     for name in ("DataContext", "ExecutionOptions"):
         api["data"][f"ray.data.{name}"]["settings"] = settings(getattr(ray.data, name)())
+    api["core"] = {f"ray.{name}": describe(operator.attrgetter(name)(ray)) for name in CORE.split()}
+    api["core options"] = core_options(ray)
     Path(sys.argv[1]).write_text(json.dumps(api))
 
 

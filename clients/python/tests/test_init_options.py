@@ -1,0 +1,34 @@
+"""No option of Ray's ``init`` that could change a result is ignored."""
+
+import sys
+
+import pytest
+
+import mobula
+from mobula.ray.job_config import JobConfig
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        ({"enable_resource_isolation": True}, "enable_resource_isolation"),
+        ({"system_reserved_cpu": 1}, "system_reserved_cpu"),
+        ({"job_config": JobConfig(default_actor_lifetime="detached")}, "default_actor_lifetime"),
+        ({"job_config": JobConfig(code_search_path=["elsewhere"])}, "code_search_path"),
+    ],
+)
+def test_an_option_that_cannot_be_honoured_is_refused(options, named):
+    with pytest.raises(ValueError, match=f"{named}.*MOBULA_RAY=0"):
+        mobula.init(**options)
+
+
+@pytest.mark.usefixtures("binary")
+def test_the_other_options_are_applied():
+    config = JobConfig.from_json({"code_search_path": sys.path, "ray_namespace": "shop", "metadata": None})
+    with mobula.init("local", num_cpus=1, enable_resource_isolation=False, cgroup_path=None, _node_name="first", job_config=config):
+        (node,) = mobula.nodes()
+        assert (node["NodeName"], mobula.get_runtime_context().namespace) == ("first", "shop")
+        impatient = NodeAffinitySchedulingStrategy(node["NodeID"], soft=False, _fail_on_unavailable=True)
+        with pytest.raises(ValueError, match="_fail_on_unavailable"):
+            mobula.remote(lambda: None).options(scheduling_strategy=impatient).remote()
