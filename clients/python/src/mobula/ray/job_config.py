@@ -41,6 +41,11 @@ class JobConfig:
         """Sets the logging of the driver and the workers, unless ``init`` gets its own ``logging_config``."""
         self.py_logging_config = logging_config
 
+    def ensure_logging_config(self, logging_config: LoggingConfig | dict[str, Any] | None) -> None:
+        """Sets the logging of the driver and the workers, unless it is set already."""
+        if self.py_logging_config is None:
+            self.py_logging_config = LoggingConfig(**logging_config) if isinstance(logging_config, dict) else logging_config
+
     def set_default_actor_lifetime(self, default_actor_lifetime: str) -> None:
         """Sets the lifetime of actors that have no such option. ``init`` refuses "detached"."""
         self.default_actor_lifetime = default_actor_lifetime

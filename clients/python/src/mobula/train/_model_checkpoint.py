@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from mobula import _cloudpickle
-from mobula._options import ray_keywords
 from mobula.air import Checkpoint
 from mobula.air._storage import StrPath, local_path
 
@@ -22,7 +21,6 @@ _PREPROCESSOR_KEY = "preprocessor_pkl"
 """The entry of the metadata that has the pickled preprocessor in hexadecimal, as in Ray's checkpoints."""
 
 
-@ray_keywords(refuse_others=True)
 class ModelCheckpoint(Checkpoint):
     """A checkpoint with one file for a model, and optionally the preprocessor of the model's input."""
 

@@ -9,6 +9,7 @@ import tempfile
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
+from mobula._options import ray_keywords
 from mobula.air import Checkpoint, get_context
 from mobula.train._session import broadcast_from_rank_zero, report
 from mobula.train.torch import get_device
@@ -74,6 +75,11 @@ class RayTrainReportCallback(pl.Callback):
     """Reports the logged metrics, ``epoch`` and ``step`` after each epoch, with a checkpoint."""
 
     CHECKPOINT_NAME = "checkpoint.ckpt"
+
+    # The checkpoint is in a temporary directory, so it is stored before the next epoch with any upload mode.
+    @ray_keywords(hints="checkpoint_upload_mode", refused={"checkpoint_frequency": 1, "validation": False})
+    def __init__(self) -> None:
+        super().__init__()
 
     def on_train_epoch_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         """Saves and reports."""

@@ -10,6 +10,7 @@ from typing import Any
 import transformers
 from torch.utils.data import DataLoader, IterableDataset
 
+from mobula._options import ray_keywords
 from mobula.air import Checkpoint, get_context
 from mobula.train._session import barrier, report
 
@@ -20,6 +21,10 @@ class RayTrainReportCallback(transformers.TrainerCallback):
     """Whenever the Trainer saves, reports that checkpoint with the latest value of everything that it has logged."""
 
     CHECKPOINT_NAME = "checkpoint"
+
+    @ray_keywords(refuse_others=True)
+    def __init__(self) -> None:
+        super().__init__()
 
     def on_save(self, args: transformers.TrainingArguments, state: transformers.TrainerState, control: object, **kwargs: object) -> None:
         """Reports the checkpoint."""

@@ -32,7 +32,11 @@ CREATED_BY_THE_LIBRARY = {
 # Released versions of Mobula have fixed another order for the fields of these classes. The manual states that limit.
 OWN_ORDER = {"JobConfig", "Result", "RunConfig", "ScalingConfig"}
 # Parameters that the core accepts and does not read.
-CORE_HINTS = {("JobConfig.set_runtime_env", "validate")}  # init always validates the environment.
+CORE_HINTS = {
+    ("JobConfig.set_runtime_env", "validate"),  # init always validates the environment.
+    ("shutdown", "wait_for_processes"),  # It always waits.
+    ("wait", "fetch_local"),  # It only chooses when a value is copied to the caller's node.
+}
 
 
 def names_the_bridge(error):
@@ -153,7 +157,8 @@ class Comparison:
             if name in unread and (value.__qualname__, name) not in self._listed:
                 self.problems.append(f"{path}({name}): accepted and never read")
             elif kind == "VAR_KEYWORD":
-                if not rest and not refuses_others:
+                # Lightning defines its hooks, and knows which arguments it passes to them.
+                if not rest and not refuses_others and "lightning" not in getattr(function, "__module__", "").partition(".")[0]:
                     self.problems.append(f"{path}(**{name}): raises a bare TypeError")
             elif name not in covered and not refuses_others:
                 self.problems.append(f"{path}({name}): " + (f"may be swallowed by **{rest.name}" if rest else "raises a bare TypeError"))
@@ -177,8 +182,8 @@ def unknown_core_options(theirs):
         "task": options.TASK,
         "actor": options.ACTOR,
         "method": options.METHOD,
-        # The three private keys only choose the build of Ray that is installed into an environment.
-        "runtime_env": {*fields.FIELDS, *fields._REFUSED, "_inject_current_ray", "_ray_commit", "_ray_release"},
+        # The three private keys only choose the build of Ray that is installed, and preload_modules only lets workers start sooner.
+        "runtime_env": {*fields.FIELDS, *fields._REFUSED, "_inject_current_ray", "_ray_commit", "_ray_release", "preload_modules"},
         "runtime_env config": fields.RuntimeEnvConfig.known_fields,
     }
     for kind, names in theirs.items():

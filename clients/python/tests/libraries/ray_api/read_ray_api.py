@@ -18,6 +18,8 @@ MODULES = {
     "integration.lightgbm integration.ray_train integration.xgboost",
     "serve": "config context exceptions handle metrics schema",
 }
+# Importing these modules takes long, so they are read only with the flag --integrations.
+INTEGRATIONS = "train.lightning train.huggingface.transformers tune.integration.pytorch_lightning air.integrations.mlflow air.integrations.wandb"
 CORE = """
     init shutdown get put wait cancel kill get_actor timeline job_config.JobConfig
     util.placement_group util.get_placement_group util.remove_placement_group util.placement_group_table
@@ -57,7 +59,10 @@ def describe(value, package="ray"):
             if name not in internal:
                 is_function = inspect.isfunction(function) and name not in fields
                 members[name] = {"parameters": parameters(function, not isinstance(member, staticmethod))} if is_function else {}
-    return {"parameters": parameters(value), "members": {name: member for name, member in members.items() if not name.startswith("_")}}
+    taken = parameters(value)
+    if [each["kind"] for each in taken] == ["VAR_POSITIONAL", "VAR_KEYWORD"] and value.__name__.endswith("Checkpoint"):
+        taken = parameters(value.__mro__[-2])  # The checkpoints of frameworks pass all arguments to their base class.
+    return {"parameters": taken, "members": {name: member for name, member in members.items() if not name.startswith("_")}}
 
 
 def public_names(module):
@@ -70,8 +75,8 @@ def public_names(module):
     return sorted(name for name in {*getattr(module, "__all__", ()), *marked} if not name.startswith("_") and hasattr(module, name))
 
 
-def library(name):
-    modules = [importlib.import_module(f"ray.{name}.{path}".rstrip(".")) for path in ["", *MODULES[name].split()]]
+def read_modules(paths):
+    modules = [importlib.import_module(f"ray.{path}") for path in paths]
     return {f"{module.__name__}.{each}": describe(getattr(module, each)) for module in modules for each in public_names(module)}
 
 
@@ -101,7 +106,9 @@ def core_options(ray):
 def main():
     import ray.data
 
-    api = {name: library(name) for name in MODULES}
+    api = {name: read_modules([name, *(f"{name}.{path}" for path in paths.split())]) for name, paths in MODULES.items()}
+    if "--integrations" in sys.argv:
+        api["tune"] |= read_modules(INTEGRATIONS.split())
     for name in ("DataContext", "ExecutionOptions"):
         api["data"][f"ray.data.{name}"]["settings"] = settings(getattr(ray.data, name)())
     api["core"] = {f"ray.{name}": describe(operator.attrgetter(name)(ray)) for name in CORE.split()}

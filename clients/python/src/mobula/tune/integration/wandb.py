@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.air._metrics import Metrics, flatten
 from mobula.tune._trial import Trial
 from mobula.tune.logger import LoggerCallback
@@ -15,9 +16,12 @@ from mobula.tune.logger import LoggerCallback
 __all__ = ["WandbLoggerCallback"]
 
 
+@refuse_attributes("AUTO_CONFIG_KEYS")
 class WandbLoggerCallback(LoggerCallback):
     """Logs each trial as a run, from the driver. It needs wandb 0.19.10 or newer; further options are those of ``wandb.init``."""
 
+    # upload_timeout would only give up a slow upload.
+    @ray_keywords(hints="upload_timeout", refused={"image_kwargs": {}, "save_checkpoints": False, "video_kwargs": {}})
     def __init__(
         self,
         project: str | None = None,
