@@ -54,7 +54,7 @@ class RayKeywords:
 
 
 def _is_neutral(value: object, neutral: object) -> bool:
-    return value is None or (isinstance(value, type(neutral)) and value == neutral)
+    return value is None or (isinstance(value, (type(neutral), int, float)) and value == neutral)
 
 
 def ray_keywords(*, hints: str = "", refused: Mapping[str, object] | None = None, refuse_others: bool = False) -> Callable[[_Callable], _Callable]:

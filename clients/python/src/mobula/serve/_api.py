@@ -108,7 +108,7 @@ def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, 
         raise
     in_force: Settings = started[0]
     for problem in started[1]:
-        warnings.warn(problem, stacklevel=4)
+        warnings.warn(problem, stacklevel=5)
     return in_force.http
 
 
@@ -118,7 +118,7 @@ def open_serve(http: HTTPOptions | None = None, logging_config: LoggingConfig | 
     if http is not None and http.ssl_certfile and not in_force.ssl_certfile:
         raise RayServeException("Serve is already running, without TLS: call serve.shutdown() first to serve HTTPS")
     if http is not None and http != in_force:
-        warnings.warn(f"Serve is already running, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=3)
+        warnings.warn(f"Serve is already running, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=4)
 
 
 def create_launcher(runtime_env: Mapping[str, Any] | None = None) -> tuple[str, ActorHandle[Any]]:

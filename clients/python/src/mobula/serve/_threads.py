@@ -42,7 +42,7 @@ class MethodThreads:
             yield item
 
     async def _run(self, context: contextvars.Context, function: Callable[[], Any]) -> Any:
-        running = asyncio.get_running_loop().run_in_executor(self._pool, context.run, _call, function)
+        running = asyncio.get_running_loop().run_in_executor(self._pool, lambda: context.run(_call, function))
         try:
             return await asyncio.shield(running)
         except asyncio.CancelledError:

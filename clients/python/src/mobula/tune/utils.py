@@ -27,7 +27,7 @@ def flatten_dict(dt: Mapping[str, object], delimiter: str = "/", prevent_delimit
         if prevent_delimiter and delimiter in str(key):
             raise ValueError(f"the key {key!r} contains the delimiter {delimiter!r}")
         if flatten_list and isinstance(value, list):
-            value = dict(enumerate(value))
+            value = {str(index): item for index, item in enumerate(value)}
         if isinstance(value, dict):
             flat.update({f"{key}{delimiter}{path}": leaf for path, leaf in flatten_dict(value, delimiter, prevent_delimiter, flatten_list).items()})
         else:
