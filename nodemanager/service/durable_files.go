@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -48,6 +47,7 @@ type durableFiles struct {
 	recorder  *recorder.Recorder
 	artifacts *artifact.Cache
 	jobs      *jobTable
+	workers   *workerTable
 
 	collecting bool       // a collection is scheduled
 	storing    sync.Mutex // held by storeSnapshots, so that actors with the same snapshot upload it once
@@ -128,10 +128,8 @@ func (df *durableFiles) hasSnapshots(ctx context.Context, environment string) bo
 
 // provide loads the snapshots of an actor, and opens its program. An error wraps errLacksFile unless it comes from the control plane.
 func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) (err error) {
-	if args := o.hello.GetWorkerArgs(); len(args) > 0 {
-		if _, err := os.Stat(args[0]); err != nil {
-			return fmt.Errorf("%w: %w", errLacksFile, err)
-		}
+	if err := o.checkInterpreter(ctx, df.workers.startTool); err != nil {
+		return cmp.Or(ctx.Err(), fmt.Errorf("%w: %w", errLacksFile, err))
 	}
 	for _, name := range df.artifacts.MissingSnapshots(o.environment()) {
 		if err := df.loadSnapshot(ctx, name); err != nil {

@@ -39,7 +39,9 @@ type runtimeEnv struct {
 	PyExecutable string            `json:"py_executable"`
 	Pip          json.RawMessage   `json:"pip"`
 	UV           json.RawMessage   `json:"uv"`
-	NPM          bool              `json:"npm"` // WorkingDir is a snapshot whose packages are installed for Node.js workers
+	Conda        json.RawMessage   `json:"conda"`
+	UVProject    json.RawMessage   `json:"_uv_project"` // the project of a driver under `uv run`
+	NPM          bool              `json:"npm"`         // WorkingDir is a snapshot whose packages are installed for Node.js workers
 	Config       struct {
 		SetupTimeoutSeconds float64 `json:"setup_timeout_seconds"`
 		EagerInstall        *bool   `json:"eager_install"`
@@ -72,14 +74,19 @@ func parseRuntimeEnv(text string) (runtimeEnv, error) {
 	return r, nil
 }
 
+// hasInterpreter reports whether the environment brings its own interpreter.
+func (r *runtimeEnv) hasInterpreter() bool {
+	return r.PyExecutable != "" || len(r.Conda) > 0 || len(r.UVProject) > 0
+}
+
 // changes reports whether the environment's workers must start through mobula._runtime_env.
 func (r *runtimeEnv) changes() bool {
-	return r.WorkingDir != "" || len(r.PyModules) > 0 || r.PyExecutable != "" || len(r.Pip) > 0 || len(r.UV) > 0
+	return r.WorkingDir != "" || len(r.PyModules) > 0 || r.hasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0
 }
 
 // builds reports whether the setup may take long or fail. It then runs once, before all workers.
 func (r *runtimeEnv) builds() bool {
-	return r.PyExecutable != "" || len(r.Pip) > 0 || len(r.UV) > 0 || slices.ContainsFunc(append(r.PyModules, r.WorkingDir), fetched)
+	return r.hasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0 || slices.ContainsFunc(append(r.PyModules, r.WorkingDir), fetched)
 }
 
 // fetched reports whether a URI names anything other than a directory on this machine.

@@ -77,7 +77,8 @@ type jobProgress struct {
 // jobWorkers says how the workers of a job are started.
 type jobWorkers struct {
 	args         []string
-	dir          string // where workers start on this node
+	host         jobHost
+	dir          string // driverDir, or "" if the job comes from another node and this node cannot use that directory
 	driverDir    string // the driver's working directory, which may not exist on this node
 	env          map[string]string
 	envs         map[string]map[string]string // the variables that templates add to env, by environment key

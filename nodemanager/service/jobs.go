@@ -17,6 +17,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/internal/workdir"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
@@ -147,6 +148,7 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 		workers:   jobWorkers{args: h.GetWorkerArgs(), dir: h.GetWorkingDir(), driverDir: h.GetWorkingDir(), env: h.GetWorkerEnv(), envs: make(map[string]map[string]string)},
 		templates: jobTemplates{byKey: make(map[string]*template), byNumber: make(map[uint32]*template)},
 	}
+	j.workers.host.version = h.GetLanguageVersion()
 	for _, f := range h.GetFunctions() {
 		j.code.functions[f.GetName()] = f.GetFingerprint()
 	}
@@ -172,9 +174,9 @@ func (jt *jobTable) createRemote(h *mobulav1.Hello, executable *os.File) (*job, 
 	if err != nil {
 		return nil, err
 	}
-	j.code.executable = executable
-	if _, err := os.Stat(j.workers.dir); err != nil {
-		j.workers.dir = jt.directory() // The driver's working directory does not exist on this machine.
+	j.code.executable, j.workers.host.away = executable, true
+	if !workdir.Usable(j.workers.dir) {
+		j.workers.dir = ""
 	}
 	return j, nil
 }

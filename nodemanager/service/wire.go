@@ -59,7 +59,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.fencer = &fencer{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, workers: n.workers, actors: n.actors}
 	n.transfers = &ownerTransfers{shared: n.shared, loop: n.loop, overflow: n.overflow, recorder: n.recorder, artifacts: n.artifacts, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction, lineageRecords: n.lineageRecords, resolver: n.resolver, fencer: n.fencer}
 	n.reborrower = &reborrower{shared: n.shared, loop: n.loop, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, transfers: n.transfers, unsent: make(map[*link]*reborrowing)}
-	n.durableFiles = &durableFiles{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, jobs: n.jobs}
+	n.durableFiles = &durableFiles{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, jobs: n.jobs, workers: n.workers}
 	n.durable = &durableActors{shared: n.shared, loop: n.loop, overflow: n.overflow, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
 	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}

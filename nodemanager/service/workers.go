@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -209,6 +210,14 @@ func (wt *workerTable) flushOutput(wid id.Worker) { wt.pool.FlushOutput(wid) }
 func (wt *workerTable) forgetJob(j *job) {
 	delete(wt.startErrors, j.id)
 	wt.pool.Forget(j.id)
+	if scratch := scratchOf(j, wt.directory()); scratch.End() {
+		wt.loop.goBackground(scratch.Sweep)
+	}
+}
+
+// startTool starts a child process that is not a worker.
+func (wt *workerTable) startTool(cmd *exec.Cmd) (wait func() error, err error) {
+	return wt.pool.StartTool(cmd)
 }
 
 // closePool stops all processes and waits for them.
@@ -238,7 +247,7 @@ func (wt *workerTable) startFailed(j *job, err error) {
 	if j.Ended() {
 		return // No task needs the reason, and forgetJob would not delete it any more.
 	}
-	e := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_START, Message: err.Error()}
+	e := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_START, Message: err.Error() + otherNodeJS(j)}
 	if r, ok := errors.AsType[*refusal](err); ok {
 		e = r.value
 	}

@@ -74,7 +74,7 @@ func crossLanguagePython(j *job, spec *workerpool.Spec) string {
 	if spec.Env[envPath] == "" && j.workers.dir != "" {
 		spec.Env[envPath] = j.workers.dir
 	}
-	return interpreter(spec, envInterpreter, "python3")
+	return findProgram(spec.Env, j.workers.host.away, envInterpreter, "python3")
 }
 
 // nodeWorker fills in how a Node.js worker is started. A driver that runs on Node.js has given the command itself.
@@ -95,13 +95,13 @@ func nodeWorker(j *job, env string, spec *workerpool.Spec) {
 			spec.Args = movePaths(spec.Args, source, spec.Dir)
 		}
 		if _, err := os.Stat(spec.Path); err != nil { // Node.js may be installed elsewhere on this machine.
-			spec.Path = interpreter(spec, envNode, "node")
+			spec.Path = findProgram(spec.Env, j.workers.host.away, envNode, "node")
 			spec.Args = slices.Concat([]string{spec.Path}, spec.Args[1:])
 		}
 		return
 	}
 	inherit(spec, "NODE_PATH", "NODE_OPTIONS", "NODE_ENV", "NODE_EXTRA_CA_CERTS")
-	spec.Path = interpreter(spec, envNode, "node")
+	spec.Path = findProgram(spec.Env, j.workers.host.away, envNode, "node")
 	spec.Args = []string{spec.Path, "-e", serveNode}
 }
 
@@ -125,7 +125,7 @@ func (r *runtimeEnv) notForNode() string {
 	switch {
 	case fetched(r.WorkingDir):
 		return "the working_dir of a TypeScript function must be a directory on this machine, not " + r.WorkingDir
-	case len(r.PyModules) > 0 || r.PyExecutable != "" || len(r.Pip) > 0 || len(r.UV) > 0:
+	case len(r.PyModules) > 0 || r.PyExecutable != "" || len(r.Pip) > 0 || len(r.UV) > 0 || len(r.Conda) > 0:
 		return "the runtime environment of a TypeScript function supports only env_vars and working_dir; install packages in that directory with npm"
 	}
 	return ""
@@ -141,9 +141,14 @@ func inherit(spec *workerpool.Spec, prefixes ...string) {
 	}
 }
 
-// interpreter returns the program that a variable names in the worker's environment, or else in the node's. The default is usual.
-func interpreter(spec *workerpool.Spec, variable, usual string) string {
-	name := cmp.Or(spec.Env[variable], os.Getenv(variable), usual)
+// findProgram returns the program that a variable names in the worker's environment, or else in the node's. The default is usual. If the job
+// comes from another node, its choice counts only if this node has that program.
+func findProgram(env map[string]string, away bool, variable, usual string) string {
+	chosen := env[variable]
+	if _, err := exec.LookPath(chosen); away && err != nil {
+		chosen = ""
+	}
+	name := cmp.Or(chosen, os.Getenv(variable), usual)
 	if path, err := exec.LookPath(name); err == nil {
 		return path
 	}

@@ -30,6 +30,15 @@ const (
 
 // workerSpec says how a worker of a job is started. The caller adds the worker's id.
 func (wt *workerTable) workerSpec(j *job, env string, isolated bool) workerpool.Spec {
+	spec := wt.programSpec(j, env, isolated)
+	if spec.Dir == j.workers.dir { // A directory that a runtime environment names must exist.
+		spec.Scratch = scratchOf(j, wt.directory())
+	}
+	return spec
+}
+
+// programSpec is workerSpec without the scratch directory.
+func (wt *workerTable) programSpec(j *job, env string, isolated bool) workerpool.Spec {
 	spec := workerpool.Spec{
 		Job: j.id, Node: wt.id, Dir: j.workers.dir, LogName: logOfWorker, Isolated: isolated, Env: wt.workerEnv(j, isolated, env),
 	}
@@ -61,6 +70,9 @@ func (wt *workerTable) workerSpec(j *job, env string, isolated bool) workerpool.
 		}
 		r := j.runtimeOf(env)
 		r.apply(&spec, wt.directory())
+		if j.language == language {
+			j.workers.host.choosePython(&spec, &r)
+		}
 		return spec
 	}
 	spec.Executable, spec.Path = j.code.executable, j.code.path

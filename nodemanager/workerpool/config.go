@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/interpreter"
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
+	"github.com/mobula-dev/mobula/internal/workdir"
 )
 
 // Config configures a Pool. Every field except Notify may be zero.
@@ -103,6 +105,10 @@ type Spec struct {
 	Env map[string]string
 	// Dir is the working directory; empty means this process's.
 	Dir string
+	// Scratch replaces Dir if that is not workdir.Usable, and from then on. If it is nil, Dir is used as it is.
+	Scratch *workdir.Scratch
+	// Python chooses the interpreter that replaces Path. It may be nil.
+	Python *interpreter.Choice
 	// LogName is the prefix of the log files, NAME-WORKER-PID.out and .err. If it is empty, no files are written.
 	LogName string
 	// Socket and Settings are passed in the worker's role; see takeover.Role.
@@ -134,6 +140,7 @@ var withheldEnv = []string{
 	// Mobula sets these for one process or one job. A node has them if a task or a Ray program started it.
 	"MOBULA_CHURN", "MOBULA_DRIVER_PATH", "MOBULA_LOGGING", "MOBULA_OWN_THREADS", "MOBULA_PRELOAD", "MOBULA_RAY", "MOBULA_READY_FD",
 	"MOBULA_REMOTE_DRIVER", "MOBULA_RUNTIME_DIR", "MOBULA_RUNTIME_ENV", "MOBULA_RUNTIME_ENV_ONLY", "MOBULA_RUNTIME_PATH", "MOBULA_RUNTIME_USES",
+	"MOBULA_DRIVER_INSTALLED", "MOBULA_RUNTIME_AWAY", "MOBULA_RUNTIME_COPIES", "MOBULA_RUNTIME_PYTHON",
 	"MOBULA_TRACING_HOOK", "MOBULA_WARM", "MOBULA_WORKER_DEVICES", "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE", "MOBULA_DRIVER_PRELOAD",
 }
 

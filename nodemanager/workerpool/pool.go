@@ -106,6 +106,21 @@ func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 	if err := spec.validate(); err != nil {
 		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
 	}
+	release, err := p.localize(ctx, &spec)
+	if err != nil {
+		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
+	}
+	pr, err := p.startLocalized(ctx, spec)
+	if err != nil {
+		release()
+		return nil, err
+	}
+	go p.watch(pr, release)
+	return pr, nil
+}
+
+// startLocalized creates the process of a worker. If it succeeds, the caller must run watch.
+func (p *Pool) startLocalized(ctx context.Context, spec Spec) (*Process, error) {
 	if p.guard != nil { // the guard would kill a worker whose lease has expired
 		if err := p.guard.awaitLease(ctx); err != nil {
 			return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
@@ -133,7 +148,6 @@ func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 	if closed {
 		_ = pr.kill(CauseShutdown) // It is not reaped yet, so the PID is valid.
 	}
-	go p.watch(pr)
 	return pr, nil
 }
 
@@ -177,8 +191,9 @@ func (p *Pool) admit(spec Spec) error {
 
 // watch is the goroutine of one process. Before it sends the Exited event, it frees the worker's id and records any crash backoff, so
 // the receiver can rely on both.
-func (p *Pool) watch(pr *Process) {
+func (p *Pool) watch(pr *Process, release func()) {
 	defer p.watchers.Done()
+	defer release()
 	backoff := p.cfg.startBackoff
 	reason := p.supervise(pr, func() {
 		backoff = p.cfg.Backoff

@@ -5,6 +5,7 @@ import "maps"
 // Preload starts the preloaded zygote for workers with this spec, if their first zygote exists and Spec.Preload is set. Starting a
 // second worker has the same effect.
 func (p *Pool) Preload(spec Spec) {
+	spec.localizeAsBefore()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n := p.zygoteSlots[zygoteKey(spec)]; n != nil && n.zygote != nil && !p.closed {

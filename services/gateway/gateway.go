@@ -37,7 +37,7 @@ var sessionIDPattern = regexp.MustCompile(`^[0-9A-Za-z]{16,64}$`)
 
 // Config has the settings of a gateway. The zero value of a field means its default.
 type Config struct {
-	// WorkDir is where the workers of a job without a working directory start. The default is the node's directory.
+	// WorkDir is where the workers of a job without a working directory start. The default is a scratch directory.
 	WorkDir string
 	// Grace is how long a session waits for its relay to reconnect. The default is MOBULA_RECONNECT_GRACE_SECONDS, or ten minutes.
 	Grace time.Duration

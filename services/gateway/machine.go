@@ -20,7 +20,9 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
+	"github.com/mobula-dev/mobula/internal/interpreter"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/internal/workdir"
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 )
 
@@ -31,7 +33,7 @@ type machine struct {
 }
 
 func newMachine(host httproute.Host, workDir string) *machine {
-	return &machine{nodeDir: host.Dir, workDir: workDir, pythons: &pythons{startTool: host.StartTool, dir: host.Dir}}
+	return &machine{nodeDir: host.Dir, workDir: workDir, pythons: &pythons{startTool: host.StartTool}}
 }
 
 func (m *machine) snapshotPath(name string) string { return filepath.Join(m.nodeDir, "runtime", name) }
@@ -84,16 +86,18 @@ func (m *machine) localHello(ctx context.Context, remote *mobulav1.Hello) (*mobu
 	var env struct {
 		WorkingDir   string `json:"working_dir"`
 		PyExecutable string `json:"py_executable"`
+		Conda        any    `json:"conda"`
+		UVProject    any    `json:"_uv_project"`
 	}
 	_ = json.Unmarshal([]byte(h.GetWorkerEnv()[link.EnvRuntime]), &env) // The node refuses a malformed environment.
 	for _, dir := range []string{m.workDir, strings.TrimPrefix(env.WorkingDir, "file://")} {
-		if info, err := os.Stat(dir); err == nil && info.IsDir() && filepath.IsAbs(dir) {
+		if workdir.Usable(dir) && filepath.IsAbs(dir) {
 			h.WorkingDir = dir
 		}
 	}
 	switch h.GetLanguage() {
 	case mobulav1.Language_LANGUAGE_PYTHON:
-		return h, m.usePython(ctx, h, env.PyExecutable == "")
+		return h, m.usePython(ctx, h, env.PyExecutable == "" && env.Conda == nil && env.UVProject == nil)
 	case mobulav1.Language_LANGUAGE_TYPESCRIPT:
 		if len(h.GetWorkerArgs()) > 0 {
 			h.WorkerArgs = slices.Concat(interpreters(h, "MOBULA_NODE", "node"), h.GetWorkerArgs()[1:])
@@ -109,9 +113,9 @@ func (m *machine) localHello(ctx context.Context, remote *mobulav1.Hello) (*mobu
 // must be the driver's, unless the job has named an interpreter of its own.
 func (m *machine) usePython(ctx context.Context, h *mobulav1.Hello, sameVersion bool) error {
 	inherit(h, "PYTHON", "VIRTUAL_ENV")
-	wanted := minorVersion(h.GetLanguageVersion())
+	wanted := interpreter.Minor(h.GetLanguageVersion())
 	var problems []string
-	for _, path := range slices.Compact(interpreters(h, "MOBULA_PYTHON", "python3", "python")) {
+	for _, path := range interpreters(h, "MOBULA_PYTHON", interpreter.Own(wanted)...) {
 		version, err := m.pythons.version(ctx, path, h.GetWorkerEnv()["PYTHONPATH"])
 		switch {
 		case err != nil:
@@ -126,12 +130,6 @@ func (m *machine) usePython(ctx context.Context, h *mobulav1.Hello, sameVersion 
 	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
 		"use the same minor version of Python on both machines; MOBULA_PYTHON in the node's environment names its interpreter",
 		"the driver runs Python %.20s, and the node has no such interpreter with the package mobula: %s", wanted, strings.Join(problems, "; "))
-}
-
-// minorVersion returns "3.12" for "3.12.1".
-func minorVersion(version string) string {
-	parts := strings.Split(version, ".")
-	return strings.Join(parts[:min(2, len(parts))], ".")
 }
 
 // interpreters returns the program that a variable names in the job's environment or in the node's, or else the usual programs.

@@ -2,25 +2,15 @@ package gateway
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
-	"os/exec"
-	"strings"
 	"sync"
-	"time"
-)
 
-const (
-	// probeProgram prints the minor version if the interpreter has the package. It avoids the cost of importing the package.
-	probeProgram = `import importlib.util, sys; importlib.util.find_spec("mobula") and print("%d.%d" % sys.version_info[:2])`
-	probeTimeout = time.Minute
+	"github.com/mobula-dev/mobula/internal/interpreter"
 )
 
 // pythons finds out the versions of the node's interpreters. It remembers its last success, because most nodes have one interpreter.
 type pythons struct {
-	startTool func(*exec.Cmd) (wait func() error, err error)
-	dir       string
+	startTool interpreter.Starter
 
 	mu   sync.Mutex // guards last
 	last probed
@@ -37,24 +27,12 @@ func (p *pythons) version(ctx context.Context, path, importPath string) (string,
 	if last.path == path && last.importPath == importPath {
 		return last.version, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	var output strings.Builder
-	cmd := exec.CommandContext(ctx, path, "-c", probeProgram)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.WaitDelay = p.dir, append(os.Environ(), "PYTHONPATH="+importPath), &output, probeTimeout
-	wait, err := p.startTool(cmd)
-	if err == nil {
-		err = wait()
-	}
+	version, err := interpreter.Version(ctx, p.startTool, path, append(os.Environ(), "PYTHONPATH="+importPath))
 	if err != nil {
-		return "", fmt.Errorf("cannot be run (%w)", err)
-	}
-	words := strings.Fields(output.String()) // A sitecustomize module may have printed before the program.
-	if len(words) == 0 {
-		return "", errors.New("lacks the package")
+		return "", err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.last = probed{path, importPath, words[len(words)-1]}
-	return p.last.version, nil
+	p.last = probed{path, importPath, version}
+	return version, nil
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/raytoken"
+	"github.com/mobula-dev/mobula/internal/workdir"
 )
 
 const (
@@ -54,9 +55,9 @@ func (e *refusedError) Error() string { return e.message }
 func (l pythonLauncher) start(ctx context.Context, command string) (*program, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	p := &program{cmd: exec.CommandContext(ctx, l.python, "-m", "mobula.ray", "-m", "mobula.serve._rest", command, "unix:"+l.nodeDir), cancel: cancel}
-	p.cmd.Dir = l.nodeDir
-	if info, err := os.Stat(l.workDir); err == nil && info.IsDir() {
-		p.cmd.Dir = l.workDir
+	if p.cmd.Dir = l.workDir; !workdir.Usable(l.workDir) {
+		p.cmd.Dir = workdir.ScratchPath(l.nodeDir, "serve")
+		_ = os.MkdirAll(p.cmd.Dir, 0o700) // Starting the program reports the error.
 	}
 	// Replicas inherit the environment of this driver, and must not get the cluster's secret.
 	p.cmd.Env = slices.DeleteFunc(p.cmd.Environ(), func(entry string) bool {

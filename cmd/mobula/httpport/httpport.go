@@ -20,7 +20,7 @@ import (
 // Opener returns the function that starts a node's dashboard, the services that share its port, and the health port. It reads cfg when
 // the node starts. Call it before the node changes its working directory, from which Serve imports applications, and in which entrypoints start.
 func Opener(cfg *httpapi.Config) dashboardconfig.Open {
-	workDir, _ := os.Getwd() // Without one, both use the node's directory.
+	workDir, _ := os.Getwd() // Without one, both use a scratch directory.
 	services := []httproute.Open{
 		rayapi.OpenState,
 		rayapi.ServeOpener(workDir),

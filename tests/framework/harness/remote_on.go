@@ -18,7 +18,7 @@ const remoteBuild = true
 // grace period is shortened to less than WaitLimit.
 func addGateway(cfg *agent.Config) {
 	_ = os.Setenv("MOBULA_RECONNECT_GRACE_SECONDS", "10") // It fails only for an invalid name.
-	workDir, _ := os.Getwd()                              // Without one, workers start in the node's directory.
+	workDir, _ := os.Getwd()                              // Without one, workers start in a scratch directory.
 	cfg.Dashboard.Serve = true
 	cfg.OpenDashboard = new(httpapi.Config).Opener(dashboard.OpenBehind, []httproute.Open{gateway.Config{WorkDir: workDir}.Open})
 }

@@ -2,7 +2,7 @@ import { setSession } from "../calls.js";
 import { Role as Roles } from "../gen/mobula/v1/session_pb.js";
 import { Language } from "../gen/mobula/v1/task_pb.js";
 import { reportMetrics } from "../metrics-report.js";
-import { BUILD, PROTOCOL_VERSION } from "../node.js";
+import { BUILD, checkVersion, PROTOCOL_VERSION } from "../node.js";
 import { RESULT_WINDOW, Session } from "../session.js";
 import { closeTracing, openTracing } from "../tracing.js";
 import type { Finder } from "./find.js";
@@ -12,6 +12,7 @@ import { Worker } from "./worker.js";
 
 /** Opens the session of a worker, and runs the tasks that its node sends until the process exits. */
 export async function serveNode(role: Role, finder: Finder): Promise<void> {
+  checkVersion(process.version); // This node may have another Node.js than the driver.
   const connection = { socket: role.socket, secret: role.secret, owned: false, ended: async () => {} };
   const hello = {
     protocolVersion: PROTOCOL_VERSION,
