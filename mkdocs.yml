@@ -105,6 +105,7 @@ nav:
           - python/actors.md
           - python/objects.md
           - python/workers.md
+          - python/environments.md
           - python/clusters.md
           - python/util.md
           - python/graphs.md

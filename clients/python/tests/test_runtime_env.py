@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.wheels import wheel
 
 import mobula
 from mobula import _runtime_env
@@ -53,7 +54,10 @@ def noop() -> int:
         ({"config": {"setup_timeout_seconds": 0}}, ValueError, "greater than zero or equals to -1"),
         ({"worker_process_setup_hook": 3}, TypeError, "worker_process_setup_hook"),
         ({"py_executable": ""}, TypeError, "py_executable"),
-        ({"conda": "x"}, ValueError, "does not have the field 'conda'"),
+        ({"conda": 3}, TypeError, "must be of type str or dict"),
+        ({"conda": "missing.yml"}, ValueError, "not a valid file"),
+        ({"conda": {"dependencies": [{"pip": "a"}]}}, TypeError, "must be a list of strings"),
+        ({"conda": "x", "py_executable": "python"}, ValueError, "give only one"),
         ({"container": {"image": "x"}}, ValueError, "'container'"),
         ({"image_uri": "x"}, ValueError, "'image_uri'"),
         ({"nsight": "default"}, ValueError, "'nsight'"),
@@ -231,18 +235,6 @@ def test_sweeping_keeps_what_is_new_and_what_is_in_use(tmp_path: Path) -> None:
 
 
 # --- packages -----------------------------------------------------------------------------------------------------------------
-
-
-def wheel(directory: Path, name: str, version: str, text: str) -> Path:
-    """Builds a wheel of one module, without any tool."""
-    path = directory / f"{name}-{version}-py3-none-any.whl"
-    info = f"{name}-{version}.dist-info"
-    with zipfile.ZipFile(path, "w") as z:
-        z.writestr(f"{name}.py", text)
-        z.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
-        z.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nGenerator: test\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
-        z.writestr(f"{info}/RECORD", f"{name}.py,,\n{info}/METADATA,,\n{info}/WHEEL,,\n{info}/RECORD,,\n")
-    return path
 
 
 @pytest.fixture(scope="session")

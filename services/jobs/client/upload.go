@@ -65,7 +65,24 @@ func (c *Client) uploadLocalFiles(ctx context.Context, env submission.RuntimeEnv
 		}
 		env = env.With("py_modules", modules)
 	}
+	if env, err = inlineConda(env); err != nil {
+		return nil, err
+	}
 	return inlineRequirements(env)
+}
+
+// inlineConda replaces the path of an environment.yml by the file's content.
+func inlineConda(env submission.RuntimeEnv) (submission.RuntimeEnv, error) {
+	var path string
+	_ = json.Unmarshal(env["conda"], &path) // Any other type is not a path.
+	if extension := filepath.Ext(path); extension != ".yml" && extension != ".yaml" {
+		return env, nil
+	}
+	fields, err := ReadRuntimeEnv(path)
+	if err != nil {
+		return nil, err
+	}
+	return env.With("conda", fields), nil
 }
 
 // inlineRequirements replaces the path of a requirements file by the file's lines.

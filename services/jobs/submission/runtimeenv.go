@@ -28,7 +28,7 @@ type Environment struct {
 	// WorkingDir and PyModules are URIs.
 	WorkingDir string
 	PyModules  []string
-	// Installs says that the environment has packages for pip or uv.
+	// Installs says that the environment has packages for pip, uv or conda.
 	Installs bool
 	// SetupSeconds limits the setup. 0 means the default, and a negative number means no limit.
 	SetupSeconds float64
@@ -36,7 +36,7 @@ type Environment struct {
 
 // knownFields are the fields that Mobula honours. Ray's own client may add those of rayFields, which say which Ray to install.
 var (
-	knownFields = []string{"config", "env_vars", "excludes", "pip", "py_executable", "py_modules", "uv", "worker_process_setup_hook", "working_dir"}
+	knownFields = []string{"conda", "config", "env_vars", "excludes", "pip", "py_executable", "py_modules", "uv", "worker_process_setup_hook", "working_dir"}
 	rayFields   = []string{"_inject_current_ray", "_ray_commit", "_ray_release"}
 )
 
@@ -69,12 +69,12 @@ func (e RuntimeEnv) Has(field string) bool { return len(e[field]) > 0 && string(
 
 // Parse checks a runtime environment, and returns the fields that the service reads.
 func (e RuntimeEnv) Parse() (Environment, error) {
-	for _, field := range []string{"conda", "container", "image_uri", "java_jars", "mpi", "nsight", "_nsight", "rocprof_sys", "_rocprof_sys"} {
+	for _, field := range []string{"container", "image_uri", "java_jars", "mpi", "nsight", "_nsight", "rocprof_sys", "_rocprof_sys"} {
 		if e.Has(field) {
-			return Environment{}, fmt.Errorf("runtime_env.%s is not supported: use pip or uv, or start the nodes in the environment that you need", field)
+			return Environment{}, fmt.Errorf("runtime_env.%s is not supported: use pip, uv or conda, or start the nodes in the environment that you need", field)
 		}
 	}
-	env := Environment{Installs: e.Has("pip") || e.Has("uv")}
+	env := Environment{Installs: e.Has("pip") || e.Has("uv") || e.Has("conda")}
 	var config struct {
 		SetupSeconds float64 `json:"setup_timeout_seconds"`
 	}

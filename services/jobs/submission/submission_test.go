@@ -128,7 +128,7 @@ var requests = map[string]string{
 	`"entrypoint_memory":1e30`:                                                                          "entrypoint_memory",
 	`"entrypoint_resources":{"CPU":1}`:                                                                  "entrypoint_num_cpus",
 	`"entrypoint_resources":{"disk":-1}`:                                                                "disk",
-	`"runtime_env":{"conda":"base"}`:                                                                    "not supported",
+	`"runtime_env":{"image_uri":"base"}`:                                                                "not supported",
 	`"runtime_env":{"env_vars":{"A":1}}`:                                                                "object of strings",
 	`"runtime_env":{"env_vars":{"A=B":""}}`:                                                             "A=B",
 	`"runtime_env":{"env_vars":{"MOBULA_ROLE":"worker"}}`:                                               "belongs to Mobula",

@@ -12,7 +12,7 @@ import mobula._session.store  # noqa: F401  # The signal handler needs it, and m
 from mobula._session import takeover
 from mobula._session.address import cluster_address
 from mobula._session.process import process, raise_file_limit
-from mobula._worker import children, stacks, stdio
+from mobula._worker import children, import_path, stacks, stdio
 from mobula._worker.worker import Worker, leave
 
 if TYPE_CHECKING:
@@ -35,20 +35,9 @@ def reseed() -> None:
         generator.seed()  # the generators of GPUs are created on first use
 
 
-def _set_path() -> None:
-    """Adds the driver's import path to sys.path."""
-    path = os.environ.pop("MOBULA_DRIVER_PATH", None)
-    if path is None:
-        return
-    for entry in reversed(path.split(os.pathsep)):
-        if entry in sys.path:
-            sys.path.remove(entry)
-        sys.path.insert(0, entry)
-
-
 def set_up_imports() -> None:
     """Makes imports find what the job's code expects. If a zygote has called it, the call in its workers changes nothing."""
-    _set_path()
+    import_path.apply()
     if os.environ.get("MOBULA_RAY"):  # the driver runs a program that was written for Ray
         from mobula.ray import _hook
 

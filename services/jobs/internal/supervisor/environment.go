@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/registry"
+	"github.com/mobula-dev/mobula/internal/workdir"
 	"github.com/mobula-dev/mobula/services/jobs/internal/archive"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
@@ -61,10 +62,12 @@ func (s *supervisor) prepare(output *os.File) (command, error) {
 	if err != nil {
 		return command{}, err
 	}
-	if info, err := os.Stat(s.spec.Dir); err == nil && info.IsDir() {
-		c.dir = s.spec.Dir
+	if c.dir = cmp.Or(l.Directory, s.spec.Dir); l.Directory == "" && !workdir.Usable(c.dir) {
+		c.dir = filepath.Join(s.root, "scratch")
+		if err := os.Mkdir(c.dir, 0o700); err != nil {
+			return command{}, err
+		}
 	}
-	c.dir = cmp.Or(l.Directory, c.dir)
 	l.export(c.env)
 	c.env[envConfig], err = s.jobConfig(given, env)
 	return c, err

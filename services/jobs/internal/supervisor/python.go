@@ -45,10 +45,11 @@ func findPython(ctx context.Context, dir string, vars map[string]string) (python
 
 // layout says where the parts of a runtime environment are on this machine. mobula._runtime_env.entrypoint writes it as JSON.
 type layout struct {
-	Directory  string   `json:"directory"`   // the working directory, or ""
-	Path       []string `json:"path"`        // the additions to Python's import path
-	VirtualEnv string   `json:"virtual_env"` // the virtual environment, or ""
-	Error      string   `json:"error"`       // why the setup has failed, or ""
+	Directory  string            `json:"directory"`   // the working directory, or ""
+	Path       []string          `json:"path"`        // the additions to Python's import path
+	VirtualEnv string            `json:"virtual_env"` // the virtual environment, or ""
+	Variables  map[string]string `json:"variables"`   // the variables that activate a conda environment
+	Error      string            `json:"error"`       // why the setup has failed, or ""
 	python     python
 }
 
@@ -56,7 +57,7 @@ type layout struct {
 func (p python) setUp(ctx context.Context, dir string, env submission.RuntimeEnv, vars map[string]string, output *os.File) (layout, error) {
 	var l layout
 	if p == (python{}) {
-		return l, errors.New("pip, uv, wheels and downloads need a Python that has the mobula package: put it on the node's PATH, or name it in MOBULA_PYTHON")
+		return l, errors.New("pip, uv, conda, wheels and downloads need a Python that has the mobula package: put it on the node's PATH, or name it in MOBULA_PYTHON")
 	}
 	text, err := json.Marshal(env)
 	if err != nil {
@@ -83,6 +84,7 @@ func (p python) setUp(ctx context.Context, dir string, env submission.RuntimeEnv
 
 // export makes the entrypoint's programs use the layout, and makes "import ray" mean Mobula in them.
 func (l layout) export(vars map[string]string) {
+	maps.Copy(vars, l.Variables)
 	path := l.Path
 	if l.python.Package != "" {
 		path = slices.Concat(path, []string{filepath.Join(l.python.Package, "ray", "_path")})

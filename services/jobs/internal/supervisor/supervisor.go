@@ -7,6 +7,7 @@
 //
 //	packages/   the archives that the owner has sent
 //	work/       the unpacked working directory, in which the entrypoint starts
+//	scratch/    where the entrypoint starts if it has no directory on this machine
 //	modules/N/  the unpacked modules
 //	drivers     a line "JOB PID" for each program that has called init; the clients append it
 package supervisor

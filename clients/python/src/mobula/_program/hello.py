@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from mobula._program.relay import Relay
+    from mobula._runtime_env.copies import Copies
 
 
 def make_remote_hello(namespace: str | None, logs: bool) -> Any:
@@ -34,17 +35,20 @@ def make_remote_hello(namespace: str | None, logs: bool) -> Any:
 
 def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) -> Any:
     """Returns the first message of a session, but for the secret and what belongs to the environment of the job."""
+    from mobula._worker import import_path
+
     hello = make_remote_hello(namespace, logs)
     hello.worker_args.append(sys.executable)
     try:
         hello.working_dir = os.getcwd()
-    except OSError:  # it was removed: workers start in the node's directory
+    except OSError:  # it was removed: workers start in a scratch directory
         pass
     for name, value in os.environ.items():  # workers of a node of its own are this program's; those of another node have that node's environment
         if name.startswith(("OTEL_", "PYTHON")) or name in _PASSED_ON or (whole_environment and _is_ordinary(name, value)):
             if name not in hello.worker_env:  # in older versions of protobuf, setdefault stores an empty string
                 hello.worker_env[name] = value
-    hello.worker_env["MOBULA_DRIVER_PATH"] = os.pathsep.join(_import_path())
+    hello.worker_env[import_path.PATH] = os.pathsep.join(_import_path())
+    hello.worker_env[import_path.INSTALLED] = os.pathsep.join(import_path.installed())
     home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     if os.path.basename(home) not in ("site-packages", "dist-packages"):  # workers must find this package before they know that path
         paths = [p for p in os.environ.get("PYTHONPATH", "").split(os.pathsep) if p]
@@ -97,15 +101,54 @@ def check_environment(runtime_env: Mapping[str, Any] | None) -> dict[str, Any]:
 
 def add_environment(hello: Any, environment: dict[str, Any], directory: str, relay: Relay | None = None) -> dict[str, Any]:
     """Writes the environment of the job into its Hello and returns it as tasks inherit it."""
-    if not environment:
+    under_uv = "UV_RUN_RECURSION_DEPTH" in os.environ and os.environ.get("RAY_ENABLE_UV_RUN_RUNTIME_ENV", "").lower() not in ("0", "false")
+    sends_project = under_uv and not hello.owns_node and not environment.keys() & {"conda", "py_executable"}
+    if not environment and not sends_project:
         return {}
     import json
 
     from mobula import _runtime_env
+    from mobula._runtime_env import copies
 
-    environment = _runtime_env.resolve(environment, directory)
+    given, environment = environment, _runtime_env.resolve(environment, directory)
+    sent = copies.Copies(copies.store_of(directory))
+    _note_copies(sent, given, environment)
+    if sends_project:
+        environment |= _uv_project(hello, sent, directory, given.get("excludes", ()))
+    hello.worker_env.update(copies.publish(sent))
     if relay is not None:
         environment = relay.send_snapshots(environment)
     text = _runtime_env.encode(environment)
     hello.worker_env[_runtime_env.VARIABLE] = text
     return json.loads(text)  # type: ignore[no-any-return]
+
+
+def _note_copies(sent: Copies, given: Mapping[str, Any], resolved: Mapping[str, Any]) -> None:
+    """Notes which of this driver's directories each snapshot stands for."""
+    from mobula._program import submission
+
+    sources, uris = ([env.get("working_dir"), *env.get("py_modules", ())] for env in (given, resolved))
+    for module, (source, uri) in enumerate(zip(sources, uris, strict=True), -1):
+        if source == uri:
+            continue
+        name = os.path.basename(uri)
+        if unpacked := submission.unpacked(source, module):
+            sent.add(unpacked, name)
+        else:
+            sent.add(source, name if module < 0 else f"{name}/{os.path.basename(os.path.abspath(source))}")
+    if downloads := submission.downloads():
+        sent.add(downloads, "")
+
+
+def _uv_project(hello: Any, sent: Copies, directory: str, excludes: Sequence[str]) -> dict[str, Any]:
+    """Takes a snapshot of the project of ``uv run``, and returns the fields that describe it. There are none without a project."""
+    from mobula._runtime_env import send, uv_project, uv_run
+    from mobula._worker import import_path
+
+    found = uv_run.describe(os.path.join(directory, "runtime"), [*send.default_excludes(), *excludes])
+    if found is None:
+        return {}
+    root, project = found
+    sent.add(root, os.path.basename(project["uri"]))
+    hello.worker_env[import_path.INSTALLED] = os.pathsep.join([*import_path.installed(), *uv_project.sites()])
+    return {send.UV_PROJECT: project}

@@ -60,11 +60,15 @@ class Relay:
 
     def send_snapshots(self, environment: Mapping[str, Any]) -> dict[str, Any]:
         """Uploads the snapshots of a resolved runtime environment, and returns it with their URIs on the node. Raises RuntimeEnvSetupError."""
+        from mobula._runtime_env.send import UV_PROJECT
+
         sent = dict(environment)
         if sent.get("working_dir"):
             sent["working_dir"] = self._send(sent["working_dir"])
         if sent.get("py_modules"):
             sent["py_modules"] = [self._send(uri) for uri in sent["py_modules"]]
+        if project := sent.get(UV_PROJECT):
+            sent[UV_PROJECT] = {**project, "uri": self._send(project["uri"])}
         return sent
 
     def _send(self, uri: str) -> str:

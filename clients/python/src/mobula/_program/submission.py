@@ -49,9 +49,27 @@ def adjust_hello(hello: Any, environment: Mapping[str, Any]) -> None:
         return
     snapshot = str(environment.get("working_dir", "")).removeprefix("file://")
     if snapshot:
-        hello.working_dir = snapshot if os.path.isdir(snapshot) else "/"
-    if os.environ.get(_PYTHON) and os.path.dirname(os.path.dirname(hello.worker_args[0])) == os.environ.get("VIRTUAL_ENV"):
+        hello.working_dir = snapshot if os.path.isdir(snapshot) else ""
+    if (
+        os.environ.get(_PYTHON)
+        and "_uv_project" not in environment
+        and os.path.dirname(os.path.dirname(hello.worker_args[0])) == os.environ.get("VIRTUAL_ENV")
+    ):
         hello.worker_args[0] = os.environ[_PYTHON]
+
+
+def unpacked(source: str, module: int) -> str | None:
+    """Returns where the supervisor has unpacked an uploaded package, or None for another path. ``module`` is -1 for the working directory."""
+    directory = os.environ.get(_DIRECTORY)
+    if not directory or os.path.dirname(source) != os.path.join(directory, "packages"):
+        return None
+    return os.path.join(directory, "work" if module < 0 else f"modules/{module}")
+
+
+def downloads() -> str | None:
+    """Returns the directory with the submission's wheels and other archives, if it has any. Each has the same name there as on a node."""
+    directory = os.environ.get(_DIRECTORY)
+    return path if directory and os.path.isdir(path := os.path.join(directory, "runtime")) else None
 
 
 def report_job(job_id: bytes) -> None:

@@ -6,10 +6,11 @@ import contextlib
 import json
 import os
 import sys
-from typing import TYPE_CHECKING, NoReturn
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NoReturn
 
-from mobula._runtime_env.prepare import SetupError, prepare
-from mobula._runtime_env.send import VARIABLE
+from mobula._runtime_env.prepare import VERSION, SetupError, installer_variables, prepare
+from mobula._runtime_env.send import UV_PROJECT, VARIABLE
 from mobula._runtime_env.worker import PATH, USES
 
 if TYPE_CHECKING:
@@ -37,6 +38,27 @@ def _report(role: Role | None) -> NoReturn:
     os._exit(0)
 
 
+def _enter_project(env: Mapping[str, Any], options: Sequence[str]) -> None:
+    """Runs this module again in the environment of the driver's uv project, unless this process is in the driver's own environment."""
+    from mobula._runtime_env import copies, uv_project, venv
+
+    project = env[UV_PROJECT]
+    if uv_project.is_active(project):
+        if not env.get("working_dir"):  # This node shares the project's directory with the driver.
+            os.environ.pop(copies.AWAY, None)
+        return
+    try:
+        python = uv_project.ensure(project, os.environ.get(VERSION, ""), installer_variables())
+    except venv.InstallError as e:
+        raise SetupError(f"the driver's uv project could not be installed (RAY_ENABLE_UV_RUN_RUNTIME_ENV=0 uses the node's packages): {e}") from e
+    os.environ.update({**python.variables, USES: os.pathsep.join(python.uses)})
+    if not env.get("working_dir") and not uv_project.on_drivers_node():
+        os.chdir(uv_project.start_directory(project))
+        if "MOBULA_DRIVER_PATH" not in os.environ:  # A remote driver sends no import path.
+            os.environ[PATH] = os.getcwd()
+    os.execv(python.path, [python.path, *options, "-m", "mobula._runtime_env"])
+
+
 def main() -> NoReturn:
     """Prepares the environment of this process and becomes its zygote; or only the former."""
     from mobula._session import takeover
@@ -44,15 +66,21 @@ def main() -> NoReturn:
     options = sys.orig_argv[1 : sys.orig_argv.index("-m")] if "-m" in sys.orig_argv else ["-P"]
     command: list[str] = []
     try:
-        command, directory, path, uses = prepare(json.loads(os.environ.get(VARIABLE) or "{}"))
+        env = json.loads(os.environ.get(VARIABLE) or "{}")
+        if UV_PROJECT in env and USES not in os.environ and not env.get("conda"):
+            _enter_project(env, options)
+        command, directory, path, uses, variables = prepare(env)
         if os.environ.get(_ONLY):
             _report(takeover.take())
-        os.environ[PATH], os.environ[USES] = os.pathsep.join(path), os.pathsep.join(uses)
+        for name, entries in ((PATH, path), (USES, uses)):
+            os.environ[name] = os.pathsep.join([*entries, os.environ.get(name, "")])
         if directory:
             os.chdir(directory)
-        if uses and command[0].startswith(uses[-1] + os.sep):  # as activating the virtual environment does
-            os.environ["VIRTUAL_ENV"] = uses[-1]
-            os.environ["PATH"] = os.path.dirname(command[0]) + os.pathsep + os.environ.get("PATH", os.defpath)
+        if env.get("conda"):
+            os.environ.pop("VIRTUAL_ENV", None)
+        elif env.get("py_executable"):  # Such an interpreter also sees the driver's packages.
+            os.environ.pop("MOBULA_DRIVER_INSTALLED", None)
+        os.environ.update(variables)
         os.execvpe(command[0], [*command, *options, "-m", "mobula._zygote"], os.environ)
     except (SetupError, OSError, takeover.TakeoverError) as e:
         _refuse(f"{command[0]}: {e}" if isinstance(e, OSError) and command else str(e))

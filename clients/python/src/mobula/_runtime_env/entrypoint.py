@@ -7,7 +7,6 @@ in services/jobs/internal/supervisor. Both are JSON.
 from __future__ import annotations
 
 import json
-import os
 import sys
 from collections.abc import Mapping
 from typing import Any
@@ -21,11 +20,11 @@ def layout(given: Mapping[str, Any]) -> dict[str, Any]:
     try:
         env = check_job(given)
         env.pop("py_executable", None)  # It starts workers. The entrypoint names its own program.
-        command, directory, path, _ = prepare(env)
+        _, directory, path, _, variables = prepare(env)
     except (SetupError, OSError, TypeError, ValueError) as e:
         return {"error": str(e) or type(e).__name__}
-    virtual_env = os.path.dirname(os.path.dirname(command[0])) if env.get("pip") or env.get("uv") else ""
-    return {"directory": directory, "path": path, "virtual_env": virtual_env}
+    packages = {"variables": variables} if env.get("conda") else {"virtual_env": variables.get("VIRTUAL_ENV", "")}
+    return {"directory": directory, "path": path, **packages}
 
 
 def main(request: str, result: str) -> None:

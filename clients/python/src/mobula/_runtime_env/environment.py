@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from mobula._runtime_env.fields import FIELDS, field, normalized
-from mobula._runtime_env.send import HOOK, encode
+from mobula._runtime_env.send import HOOK, UV_PROJECT, encode
 from mobula._session.process import process
 
 
@@ -22,6 +22,7 @@ class RuntimeEnv(dict[str, Any]):
         pip: the packages to install, as a list, as the path of a requirements file, or as a dict with ``packages``, ``pip_check``, ``pip_version``
             and ``pip_install_options``.
         uv: like ``pip``, but the packages are installed with uv.
+        conda: the name or the path of a conda environment on the nodes, or a specification as a dict or as the path of an environment.yml.
         env_vars: the environment variables of the workers. ``${NAME}`` in a value is replaced by that variable's value.
         worker_process_setup_hook: a function, or "module.function", that runs in each worker before its first task.
         config: a `RuntimeEnvConfig`, or a dict with the same keys.
@@ -40,7 +41,7 @@ class RuntimeEnv(dict[str, Any]):
         py_executable: str | None = None,
         working_dir: str | None = None,
         pip: list[str] | str | dict[str, Any] | None = None,
-        conda: dict[str, str] | str | None = None,
+        conda: dict[str, Any] | str | None = None,
         container: dict[str, str] | None = None,
         env_vars: dict[str, str] | None = None,
         worker_process_setup_hook: object = None,
@@ -101,6 +102,10 @@ class RuntimeEnv(dict[str, Any]):
         """Reports whether there are packages for pip."""
         return bool(self.get("pip"))
 
+    def has_conda(self) -> bool:
+        """Reports whether there is a conda environment."""
+        return bool(self.get("conda"))
+
     def has_uv(self) -> bool:
         """Reports whether there are packages for uv."""
         return bool(self.get("uv"))
@@ -117,4 +122,4 @@ def inherited() -> RuntimeEnv:
 
 
 def _shown(env: Mapping[str, Any]) -> RuntimeEnv:
-    return RuntimeEnv(_validate=False, **{name: value for name, value in env.items() if name != HOOK})
+    return RuntimeEnv(_validate=False, **{name: value for name, value in env.items() if name not in (HOOK, UV_PROJECT)})

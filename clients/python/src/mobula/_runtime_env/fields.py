@@ -15,7 +15,6 @@ FIELDS = frozenset({
 """The fields that have a meaning in Ray. Others are passed on, and do nothing."""
 
 _REFUSED = {
-    "conda": "use pip or uv, or py_executable with the interpreter of a conda environment that exists",
     "container": "start the node inside the container",
     "image_uri": "start the node inside the container",
     "java_jars": "Mobula has no Java workers",
@@ -186,6 +185,38 @@ def read_text(path: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
+def _conda(value: Any) -> str | dict[str, Any] | None:
+    if hasattr(value, "__fspath__"):
+        value = os.fspath(value)
+    if isinstance(value, str):
+        if not value.endswith((".yml", ".yaml")):
+            return value or None
+        value = _read_yaml(value)
+    if not isinstance(value, dict):
+        raise TypeError(f"runtime_env['conda'] must be of type str or dict, got {type(value)}")
+    dependencies = value.get("dependencies", [])
+    if not isinstance(dependencies, list) or not all(isinstance(each, str) or _is_pip_section(each) for each in dependencies):
+        raise TypeError(f"runtime_env['conda']['dependencies'] must be a list of strings and of {{'pip': [strings]}}, got {dependencies!r}")
+    return value or None
+
+
+def _is_pip_section(value: Any) -> bool:
+    return isinstance(value, dict) and isinstance(value.get("pip"), list) and all(isinstance(line, str) for line in value["pip"])
+
+
+def _read_yaml(path: str) -> Any:
+    if not os.path.isfile(path):
+        raise ValueError(f"{path} is not a valid file")
+    try:
+        import yaml
+    except ImportError:
+        raise ValueError(f"reading {path} needs PyYAML: pip install pyyaml, or give the specification as a dict") from None
+    try:
+        return yaml.safe_load(read_text(path))
+    except yaml.YAMLError as e:
+        raise ValueError(f"{path} is not valid YAML: {e}") from None
+
+
 def _hook(value: Any) -> Any:
     if not isinstance(value, str) and not callable(value):
         raise TypeError(f"worker_process_setup_hook must be a function, or a string that names one, got {type(value)}.")
@@ -205,6 +236,7 @@ _CHECKS = {
     "env_vars": _env_vars,
     "pip": lambda v: _packages("pip", v),
     "uv": lambda v: _packages("uv", v),
+    "conda": _conda,
     "config": RuntimeEnvConfig.parse_and_validate_runtime_env_config,
     "worker_process_setup_hook": _hook,
     "py_executable": _py_executable,
@@ -239,6 +271,8 @@ def check_job(given: Mapping[str, Any] | None) -> dict[str, Any]:
     for name, hint in _REFUSED.items():
         if env.get(name):
             raise ValueError(f"Mobula does not have the field '{name}' of runtime_env: {hint}")
+    if env.get("conda") and env.get("py_executable"):
+        raise ValueError("The fields 'conda' and 'py_executable' of runtime_env both choose the interpreter: give only one")
     directory = env.get("working_dir", "")
     if directory and not is_uri(directory) and not os.path.isdir(directory) and not directory.endswith(_archives()):
         raise ValueError(f"directory {directory} must be an existing directory or a supported archive ({', '.join(_archives())})")

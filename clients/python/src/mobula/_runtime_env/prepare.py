@@ -5,7 +5,12 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
+
+from mobula._runtime_env import copies
+
+VERSION = "MOBULA_RUNTIME_PYTHON"
+"""The variable with the minor version of a Python driver."""
 
 _DIRECTORY = "MOBULA_RUNTIME_DIR"
 
@@ -14,12 +19,18 @@ class SetupError(Exception):
     """An environment that cannot be."""
 
 
-def prepare(env: Mapping[str, Any]) -> tuple[list[str], str, list[str], list[str]]:
-    """Makes what an environment needs and is not there yet.
+class Prepared(NamedTuple):
+    """The parts of an environment on this node."""
 
-    Returns:
-        The command of the interpreter, the working directory or "", the additions to the import path, and the directories that are in use.
-    """
+    command: list[str]  # of the interpreter
+    directory: str  # the working directory, or ""
+    path: list[str]  # the additions to the import path
+    uses: list[str]  # the cached directories that must stay
+    variables: dict[str, str]  # these activate the packages
+
+
+def prepare(env: Mapping[str, Any]) -> Prepared:
+    """Makes what an environment needs and is not there yet."""
     path: list[str] = []
     uses: list[str] = []
     directory = ""
@@ -31,6 +42,7 @@ def prepare(env: Mapping[str, Any]) -> tuple[list[str], str, list[str], list[str
         entry = _fetch(module, keep_name=True)
         path.append(entry)
         uses.append(entry)
+    _localize_python_path()
     command = [sys.executable]
     if env.get("py_executable"):
         import shlex
@@ -39,23 +51,41 @@ def prepare(env: Mapping[str, Any]) -> tuple[list[str], str, list[str], list[str
         command = shlex.split(os.path.expandvars(env["py_executable"]))
         if not command or shutil.which(command[0]) is None:
             raise SetupError(f"py_executable {env['py_executable']!r} is not a program of this machine")
-    for tool in ("pip", "uv"):
-        if env.get(tool):
-            command = [_install(tool, env[tool], directory)]
-            uses.append(os.path.dirname(os.path.dirname(command[0])))
-    return command, directory, path, uses
+    prepared = Prepared(command, directory, path, uses, {})
+    tool = next((name for name in ("conda", "uv", "pip") if env.get(name)), None)
+    return _install(tool, env, prepared) if tool else prepared
 
 
-def _install(tool: str, spec: Mapping[str, Any], directory: str) -> str:
-    from mobula._runtime_env import venv
+def _localize_python_path() -> None:
+    """Replaces the driver's directories in PYTHONPATH by this node's copies, except for the one that provides Mobula."""
+    if copies.AWAY in os.environ and (inherited := os.environ.get("PYTHONPATH")):
+        sent, home = copies.current(), __file__.rpartition("/mobula/")[0]
+        entries = [[entry] if entry == home else sent.search_path([entry]) for entry in inherited.split(os.pathsep)]
+        os.environ["PYTHONPATH"] = os.pathsep.join(entry for each in entries for entry in each)
 
-    variables = {k: v for k, v in os.environ.items() if not k.startswith(("MOBULA_ROLE", "MOBULA_RUNTIME"))}
-    variables["RAY_RUNTIME_ENV_CREATE_WORKING_DIR"] = directory
-    packages = [line.replace("${RAY_RUNTIME_ENV_CREATE_WORKING_DIR}", directory) for line in spec["packages"]]
+
+def installer_variables() -> dict[str, str]:
+    """Returns the environment of an installer."""
+    return {k: v for k, v in os.environ.items() if not k.startswith(("MOBULA_ROLE", "MOBULA_RUNTIME"))}
+
+
+def _install(tool: str, env: Mapping[str, Any], prepared: Prepared) -> Prepared:
+    from mobula._runtime_env import conda, venv
+
+    spec, variables = env[tool], {**installer_variables(), venv.WORKING_DIR: prepared.directory}
     try:
-        return venv.ensure(tool, {**spec, "packages": packages}, variables)
+        if tool == "conda":
+            python, _, active, uses = conda.ensure(spec, os.environ.get(VERSION, ""), variables)
+            given = env.get("env_vars") or {}  # These take precedence, except for search paths, which the activation has extended.
+            active = {name: value for name, value in active.items() if name not in given or name.endswith("PATH")}
+        else:
+            packages = [line.replace(f"${{{venv.WORKING_DIR}}}", prepared.directory) for line in spec["packages"]]
+            python = venv.ensure(tool, {**spec, "packages": packages}, variables)
+            uses = [os.path.dirname(os.path.dirname(python))]
+            active = venv.activation(uses[0])
     except venv.InstallError as e:
         raise SetupError(f"the packages of '{tool}' could not be installed: {e}") from e
+    return prepared._replace(command=[python], uses=prepared.uses + uses, variables=active)
 
 
 def _fetch(uri: str, *, keep_name: bool) -> str:

@@ -17,6 +17,10 @@ VARIABLE = "MOBULA_RUNTIME_ENV"
 HOOK = "_setup_hook"
 """The field with a setup hook that is a function: its pickle, in base64."""
 
+UV_PROJECT = "_uv_project"
+"""The field with the project of a driver under ``uv run``."""
+
+_INSTALLERS = frozenset({"conda", "pip", "uv"})
 _HOOK_MAX = 64 << 10
 _KEEP = 10 << 30
 
@@ -26,7 +30,10 @@ def merge(parent: Mapping[str, Any], child: Mapping[str, Any]) -> dict[str, Any]
     merged = {**parent, **child}
     if "worker_process_setup_hook" in child and HOOK not in child:
         merged.pop(HOOK, None)
-    for ours, theirs in (("pip", "uv"), ("uv", "pip")):
+    if _INSTALLERS & child.keys():
+        for replaced in _INSTALLERS - child.keys():
+            merged.pop(replaced, None)
+    for ours, theirs in (("conda", "py_executable"), ("py_executable", "conda")):
         if ours in child:
             merged.pop(theirs, None)
     variables = {**(parent.get("env_vars") or {}), **(child.get("env_vars") or {})}

@@ -213,7 +213,7 @@ def _copy(entries: list[Entry], target: str, digest: hashlib._Hash) -> None:
                     out.write(chunk)
 
 
-def take(source: str, store: str, excludes: Iterable[str] = (), *, keep_name: bool = False) -> str:
+def take(source: str, store: str, excludes: Iterable[str] = (), *, keep_name: bool = False, always: Iterable[str] = ()) -> str:
     """Takes a snapshot of a directory, a file or an archive and returns its directory in the store, which is named after the content.
 
     Args:
@@ -221,6 +221,7 @@ def take(source: str, store: str, excludes: Iterable[str] = (), *, keep_name: bo
         store: the directory of snapshots; it is made for its owner only.
         excludes: patterns of what is left out of a directory.
         keep_name: whether a directory lies in its snapshot, as a package does in what is on the import path, or is the snapshot.
+        always: the names of files in the directory that no pattern leaves out.
 
     Raises:
         TooLarge: it has more than BYTES_MAX bytes.
@@ -230,6 +231,8 @@ def take(source: str, store: str, excludes: Iterable[str] = (), *, keep_name: bo
     name = os.path.basename(source)
     if os.path.isdir(source):
         entries = walk(source, excludes)
+        for kept in sorted(set(always) - {e.name for e in entries}):
+            entries.append(Entry(kept, path := os.path.join(source, kept), os.path.getsize(path)))
         if keep_name:
             entries = [Entry(f"{name}/{e.name}", e.path, e.size) for e in entries]
     else:

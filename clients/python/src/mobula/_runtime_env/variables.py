@@ -9,6 +9,7 @@ from mobula._session.process import process
 
 _OF_ONE_PROCESS = frozenset({
     "MOBULA_PROCESS", "MOBULA_RUNTIME_DIR", "MOBULA_RUNTIME_ENV", "MOBULA_SUBMISSION_DIR", "MOBULA_SUBMISSION_PYTHON",
+    "MOBULA_RUNTIME_AWAY", "MOBULA_RUNTIME_COPIES", "MOBULA_RUNTIME_PYTHON",
     "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE", "MOBULA_WORKER_SOURCE",
 })  # fmt: skip
 """The variables that Mobula sets for one process, and that stay in its environment. The node gives each new worker its own values."""

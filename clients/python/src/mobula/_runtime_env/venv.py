@@ -13,13 +13,16 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from mobula._runtime_env import snapshot
 
 KEEP = 10 << 30
 """How many bytes of environments are kept when they are not in use."""
+
+WORKING_DIR = "RAY_RUNTIME_ENV_CREATE_WORKING_DIR"
+"""The variable by which requirements name the working_dir."""
 
 _LINES = 20
 _WHOLE = ".mobula-whole"
@@ -50,24 +53,49 @@ def ensure(tool: str, spec: Mapping[str, Any], variables: Mapping[str, str]) -> 
         InstallError: the installer failed.
         OSError: there is no room, or no right to write.
     """
+
+    def build(path: str) -> None:
+        _make(path)
+        (_pip if tool == "pip" else _uv)(path, os.path.join(path, "bin", "python"), spec, variables)
+
+    return os.path.join(build_once(_digest(tool, spec), build), "bin", "python")
+
+
+def build_once(name: str, build: Callable[[str], None]) -> str:
+    """Returns a directory of the cache. Unless it is complete, ``build`` gets it empty, and fills it."""
     store = cache_directory()
     os.makedirs(store, mode=0o700, exist_ok=True)
-    path = os.path.join(store, _digest(tool, spec))
-    python = os.path.join(path, "bin", "python")
+    path = os.path.join(store, name)
     if not os.path.exists(os.path.join(path, _WHOLE)):
-        with snapshot.locked(path):
+        with snapshot.locked(path + ".build"):  # Not the lock of the directory, which the first builder's workers keep.
             if not os.path.exists(os.path.join(path, _WHOLE)):  # nobody made it while we waited
-                shutil.rmtree(path, ignore_errors=True)
-                try:
-                    _make(path)
-                    (_pip if tool == "pip" else _uv)(path, python, spec, variables)
-                except BaseException:
-                    shutil.rmtree(path, ignore_errors=True)
-                    raise
-                with open(os.path.join(path, _WHOLE), "w", encoding="utf-8") as f:
-                    json.dump({"tool": tool, **spec}, f)
+                _build(path, build)
         snapshot.sweep(store, KEEP)
-    return python
+    return path
+
+
+def _build(path: str, build: Callable[[str], None]) -> None:
+    with snapshot.locked(path):
+        if os.path.exists(os.path.join(path, _WHOLE)):  # An earlier version of Mobula takes only this lock.
+            return
+        shutil.rmtree(path, ignore_errors=True)
+        try:
+            os.makedirs(path, exist_ok=True)
+            build(path)
+        except BaseException:
+            shutil.rmtree(path, ignore_errors=True)
+            raise
+        open(os.path.join(path, _WHOLE), "wb").close()
+
+
+def name_for(made_of: object) -> str:
+    """Returns the hash of a value that JSON can express."""
+    return hashlib.sha256(json.dumps(made_of, sort_keys=True).encode()).hexdigest()[:32]
+
+
+def activation(path: str) -> dict[str, str]:
+    """Returns the variables that activate a virtual environment."""
+    return {"VIRTUAL_ENV": path, "PATH": os.path.join(path, "bin") + os.pathsep + os.environ.get("PATH", os.defpath)}
 
 
 def site_directory(python: str) -> str:
@@ -82,14 +110,14 @@ def _digest(tool: str, spec: Mapping[str, Any]) -> str:
     made_of = {
         "tool": tool,
         "spec": dict(spec),
-        "files": [_content(line) for line in spec["packages"]],
+        "files": [local_content(line) for line in spec["packages"]],
         "python": [sys.version, sys.prefix, sys.base_prefix],
         "form": 1,
     }
-    return hashlib.sha256(json.dumps(made_of, sort_keys=True).encode()).hexdigest()[:32]
+    return name_for(made_of)
 
 
-def _content(line: str, seen: frozenset[str] = frozenset()) -> str:
+def local_content(line: str, seen: frozenset[str] = frozenset()) -> str:
     """Returns a hash of the local files that a requirement names: the same words may mean another package tomorrow."""
     line = line.split(" #")[0].strip()
     for flag in ("--requirement", "--constraint", "-r", "-c"):
@@ -98,7 +126,7 @@ def _content(line: str, seen: frozenset[str] = frozenset()) -> str:
             if file in seen or not os.path.isfile(file):
                 return ""
             with open(file, encoding="utf-8", errors="replace") as f:
-                return " ".join([text + _content(text, seen | {file}) for text in f.read().splitlines()])
+                return " ".join([text + local_content(text, seen | {file}) for text in f.read().splitlines()])
     path = line.removeprefix("-e ").removeprefix("--editable ").rpartition(" @ ")[2].split(";")[0].strip().removeprefix("file://")
     path = path.partition("[")[0] if not os.path.exists(path) else path
     if not path or not os.path.exists(path):
@@ -142,27 +170,28 @@ def _pip(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str
     _need_pip(path, python, variables)
     pip = [python, "-P", "-m", "pip"]
     if spec.get("pip_version"):
-        _run(path, [*pip, "install", "--disable-pip-version-check", "--no-input", f"pip{spec['pip_version']}"], variables)
+        run(path, [*pip, "install", "--disable-pip-version-check", "--no-input", f"pip{spec['pip_version']}"], variables)
     options = spec.get("pip_install_options") or []
-    _run(path, [*pip, "install", "--disable-pip-version-check", "--no-input", *options, "-r", _requirements(path, spec)], variables)
+    run(path, [*pip, "install", "--disable-pip-version-check", "--no-input", *options, "-r", _requirements(path, spec)], variables)
     if spec.get("pip_check"):
-        _run(path, [*pip, "check", "--disable-pip-version-check"], variables)
+        run(path, [*pip, "check", "--disable-pip-version-check"], variables)
 
 
 def _uv(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str, str]) -> None:
-    uv = _find_uv(variables)
+    uv = find_uv(variables)
     if uv is None or spec.get("uv_version"):
         _need_pip(path, python, variables)
         wanted = f"uv{spec.get('uv_version') or ''}"
-        _run(path, [python, "-P", "-m", "pip", "install", "--disable-pip-version-check", "--no-input", wanted], variables)
+        run(path, [python, "-P", "-m", "pip", "install", "--disable-pip-version-check", "--no-input", wanted], variables)
         uv = [python, "-P", "-m", "uv"]
     options = spec.get("uv_pip_install_options") or []
-    _run(path, [*uv, "pip", "install", "--python", python, *options, "-r", _requirements(path, spec)], variables)
+    run(path, [*uv, "pip", "install", "--python", python, *options, "-r", _requirements(path, spec)], variables)
     if spec.get("uv_check"):
-        _run(path, [*uv, "pip", "check", "--python", python], variables)
+        run(path, [*uv, "pip", "check", "--python", python], variables)
 
 
-def _find_uv(variables: Mapping[str, str]) -> list[str] | None:
+def find_uv(variables: Mapping[str, str]) -> list[str] | None:
+    """Returns the command of this machine's uv, if there is one."""
     places = os.pathsep.join((os.path.dirname(sys.executable), variables.get("PATH", os.defpath)))
     found = shutil.which("uv", path=places)
     return None if found is None else [found]
@@ -171,7 +200,7 @@ def _find_uv(variables: Mapping[str, str]) -> list[str] | None:
 def _need_pip(path: str, python: str, variables: Mapping[str, str]) -> None:
     """Sees to it that the environment has a pip: it mostly sees that of the interpreter."""
     if subprocess.run([python, "-P", "-c", "import pip"], env=dict(variables), capture_output=True, check=False).returncode != 0:
-        _run(path, [python, "-P", "-m", "ensurepip", "--default-pip"], variables)
+        run(path, [python, "-P", "-m", "ensurepip", "--default-pip"], variables)
 
 
 def _requirements(path: str, spec: Mapping[str, Any]) -> str:
@@ -181,7 +210,7 @@ def _requirements(path: str, spec: Mapping[str, Any]) -> str:
     return file
 
 
-def _run(path: str, command: Sequence[str], variables: Mapping[str, str]) -> None:
+def run(path: str, command: Sequence[str], variables: Mapping[str, str]) -> None:
     """Runs an installer. Raises InstallError with the last of what it said."""
     log = os.path.join(path, "install.log")
     with open(log, "ab+") as output:

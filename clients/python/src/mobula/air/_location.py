@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from mobula._program.remote import gateway, shares_directory
+from mobula._runtime_env.copies import warn_if_temporary
 from mobula.air._storage import StrPath, local_path, writable_directory, write_whole
 
 _COPY_THREADS = 8
@@ -216,6 +217,7 @@ class LocalLocation(Location):
         os.makedirs(self.path, exist_ok=True)
 
     def make_writable(self) -> None:
+        warn_if_temporary(self.path)
         if not shares_directory(writable_directory(self.path)):
             raise OSError(
                 f"the cluster at {gateway()} does not share {self.path} with this machine, so workers could not store their results there: "

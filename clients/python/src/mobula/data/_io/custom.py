@@ -42,8 +42,9 @@ class FileBasedDatasource(Datasource):
         raise NotImplementedError
 
     def _decode_file(self, open_file: Opener) -> Iterator[Block]:
-        with self._open_input_source(open_file.file.filesystem, open_file.file.path, **open_file.stream_args) as stream:
-            yield from map(formats.from_batch, self._read_stream(stream, open_file.file.path))
+        path = open_file.file.path_here()
+        with self._open_input_source(open_file.file.filesystem, path, **open_file.stream_args) as stream:
+            yield from map(formats.from_batch, self._read_stream(stream, path))
 
     def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
         reader = copy.copy(self)

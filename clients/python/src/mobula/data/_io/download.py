@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from mobula.data._blocks import columns
 from mobula.data._blocks.columns import Column
+from mobula.data._io import copied
 from mobula.data._io.paths import resolve
 from mobula.data._lazy import pa
 
@@ -30,6 +31,8 @@ def _read(filesystem: FileSystem | None, given: str | None) -> bytes | None:
     if given is None:
         return None
     system, path = resolve(given, filesystem)
+    if system.type_name == "local":
+        path = copied.locate_unlisted(path)
     try:
         with system.open_input_stream(path, compression=None) as stream:
             return bytes(stream.read())

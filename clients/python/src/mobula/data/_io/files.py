@@ -32,7 +32,7 @@ class Opener:
 
     def __call__(self) -> pa.NativeFile:
         compression = next((name for name, ending in COMPRESSIONS.items() if self.file.path.lower().endswith(ending)), None)
-        return self.file.filesystem.open_input_stream(self.file.path, **{"compression": compression, **self.stream_args})
+        return self.file.filesystem.open_input_stream(self.file.path_here(), **{"compression": compression, **self.stream_args})
 
 
 Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]

@@ -30,7 +30,7 @@ class _Footer(NamedTuple):
 def _footer(file: File) -> _Footer:
     import pyarrow.parquet as pq
 
-    with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
+    with reading(file.path), file.filesystem.open_input_file(file.path_here()) as stream:
         reader = pq.ParquetFile(stream)
         groups = [reader.metadata.row_group(at) for at in range(reader.num_row_groups)]
         # The size in the footer is that of encoded values, which for repeated ones is next to nothing.
@@ -50,7 +50,7 @@ class _Reader:
 
         needed = self.names if self.condition is None else self.schema.names
         schema = pa.schema(map(self.schema.field, needed))
-        with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
+        with reading(file.path), file.filesystem.open_input_file(file.path_here()) as stream:
             reader = pq.ParquetFile(stream, buffer_size=1 << 20, pre_buffer=file.filesystem.type_name != "local")
             present = reader.schema_arrow.names
             for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
@@ -136,7 +136,7 @@ def _has_values(file: File, name: str) -> bool:
     """Reports whether a column of a file may have a value, by the statistics in its footer."""
     import pyarrow.parquet as pq
 
-    with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
+    with reading(file.path), file.filesystem.open_input_file(file.path_here()) as stream:
         footer = pq.ParquetFile(stream).metadata
     leaves = [at for at in range(footer.num_columns) if footer.schema.column(at).path == name]
     chunks = [footer.row_group(group).column(at) for group in range(footer.num_row_groups) for at in leaves]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from urllib.parse import unquote
 
 from mobula._program.remote import first_unshared, gateway
+from mobula.data._io import copied
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
@@ -23,11 +24,21 @@ _SHARE = "A remote driver lists the files, and the nodes read them: use a URI, o
 
 
 class File(NamedTuple):
-    """A file to read."""
+    """A file to read. ``path`` is its path for the process that has listed it."""
 
     filesystem: FileSystem
     path: str
     size: int
+    identity: copied.Identity | None = None
+
+    def path_here(self) -> str:
+        """Returns the path by which this process opens the file."""
+        return self.path if self.identity is None else copied.locate(self.path, self.identity)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # A program may list its files before it has a session, and may change them between runs.
+        identity = self.identity or (copied.identify(self.path) if self.filesystem.type_name == "local" else None)
+        return File, (self.filesystem, self.path, self.size, identity)
 
 
 def resolve(path: Path, filesystem: FileSystem | None) -> tuple[FileSystem, str]:
@@ -87,7 +98,9 @@ def find(paths: Paths, filesystem: FileSystem | None, extensions: Sequence[str] 
 
 def check_shared(files: Sequence[File]) -> None:
     """Raises FileNotFoundError if a remote driver has found a local file that its node does not have."""
-    if path := first_unshared([file.path for file in files if file.filesystem.type_name == "local"]):
+    if not gateway():
+        return
+    if path := first_unshared([file.path for file in files if file.filesystem.type_name == "local" and not copied.is_sent(file.path)]):
         raise FileNotFoundError(f"the cluster at {gateway()} does not have this machine's file {path}. {_SHARE}")
 
 

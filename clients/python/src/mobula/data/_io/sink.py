@@ -19,6 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal
 from urllib.parse import quote
 
+from mobula._runtime_env.copies import warn_if_temporary
 from mobula.data._arguments import check_count
 from mobula.data._blocks import formats, tables, unify
 from mobula.data._blocks.keys import Groups
@@ -151,6 +152,8 @@ class FileSink(Datasink[list[str]]):
             if self._mode == SaveMode.ERROR:
                 raise ValueError(f'{self._folder} already has files, and the mode is "error"')
             return False
+        if self._is_local:
+            warn_if_temporary(self._folder)
         self._id = f"{time.time_ns():x}{os.urandom(2).hex()}"  # so that the files of a later write come after these
         self._target = f"{self._folder}/{_UNFINISHED}{self._id}" if self._is_local else self._folder
         if self._is_local or (self._create and self._filesystem.type_name != "s3"):
