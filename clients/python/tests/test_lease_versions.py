@@ -42,6 +42,7 @@ def test_the_actor_of_a_paused_member_stops_before_it_is_restarted(binary, serve
             assert mobula.get(actor.node.remote()) == paused.id
             spare = start("current", *join, "--resource=far=1")
             paused.process.send_signal(signal.SIGSTOP)
+            os.waitpid(paused.process.pid, os.WUNTRACED)
             if others:  # The next leader does not know the lease that this one has granted.
                 head.kill()
             assert mobula.get(actor.node.remote(), timeout=90) == spare.id
