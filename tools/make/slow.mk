@@ -45,6 +45,10 @@ scenarios: python typescript ## Run the failure scenarios, and write docs/scenar
 random-programs: python ## Run PROGRAM_SEEDS random programs from PROGRAM_SEED on, while nodes are killed, paused, drained and partitioned.
 	@cd clients/python && $(ALONE) $(WITH_BINARY) ../../.venv/bin/python -m tests.random_programs $(PROGRAM_SEED) $(PROGRAM_SEEDS) $(PROGRAM_FLAGS)
 
+.PHONY: hosts-programs
+hosts-programs: python ## Run random programs on separate hosts, with pulled cables, power cuts and delay. It needs root.
+	@if ((EUID)); then tools/skip.sh hosts "separate hosts need root"; else $(MAKE) random-programs PROGRAM_FLAGS='--hosts $(PROGRAM_FLAGS)'; fi
+
 .PHONY: hosts-test
 hosts-test: python typescript .venv-libraries/built ## Run the tests on separate hosts, with their own disks, names and networks. It needs root.
 	@$(call pytest-in,.venv-libraries) -n $(TEST_JOBS) -m slow tests/hosts

@@ -11,9 +11,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from support.hosts import unavailable
+
 from .cluster import SERVERS, TIMEOUT_S, Cluster
+from .driver import VARIABLES
 from .network import UNSHARE, Loopback, Routed, namespaces_available
-from .program import FAULTS, OPERATIONS, OPTIONAL, generate
+from .on_hosts import HostCluster
+from .program import FAULTS, HOST_FAULTS, OPERATIONS, OPTIONAL, generate
 from .rounds import RoundFailed, run_round
 from .steps import HOME, SLOTS
 
@@ -27,36 +31,45 @@ def main() -> int:
     parser.add_argument("first", type=int, help="the first seed")
     parser.add_argument("count", type=int, help="the number of seeds")
     parser.add_argument("--clusters", type=int, default=1, help="how many clusters share the seeds")
-    parser.add_argument("--without", nargs="+", default=[], choices=[*OPERATIONS, *FAULTS, *OPTIONAL], help="what the programs leave out")
+    parser.add_argument(
+        "--without", nargs="+", default=[], choices=[*OPERATIONS, *FAULTS | HOST_FAULTS, *OPTIONAL], help="what the programs leave out"
+    )
     parser.add_argument("--patience", type=float, default=TIMEOUT_S, help="the seconds after which a step has hung")
+    parser.add_argument("--hosts", action="store_true", help="use separate hosts, with pulled cables, power cuts and delay")
     parser.add_argument("--share", type=int, help=argparse.SUPPRESS)
     parser.add_argument("--routed", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
+    if options.hosts and (reason := unavailable()):
+        parser.error(reason)
     if options.share is not None:
         seeds = range(options.first, options.first + options.count)[options.share :: options.clusters]
+        if options.hosts:
+            return _run(seeds, None, options.without, options.patience)
         if options.routed:
             return _run(seeds, Routed(_SLOTS), options.without, options.patience)
         return _run(seeds, Loopback(_SLOTS), [*options.without, "partition"], options.patience)
     command = [sys.executable, "-m", __package__, *sys.argv[1:]]
-    if namespaces_available():
+    if not options.hosts and namespaces_available():
         command = [*UNSHARE, *command, "--routed"]
-    else:
+    elif not options.hosts:
         print("The system allows no network namespaces, so the programs have no partitions.")
     processes = [subprocess.Popen([*command, f"--share={share}"]) for share in range(options.clusters)]
     return int(any([process.wait() for process in processes]))
 
 
-def _run(seeds: range, network: Loopback, without: list[str], patience: float) -> int:
-    """Runs the seeds on one cluster. After a failure it keeps the logs, and continues on a new cluster."""
+def _run(seeds: range, network: Loopback | None, without: list[str], patience: float) -> int:
+    """Runs the seeds on one cluster, which has separate hosts if there is no network. After a failure it keeps the logs, and starts again."""
     remaining, status = list(seeds), 0
     while remaining:
-        directory = Path(tempfile.mkdtemp(prefix="mobula-random-"))
-        os.environ |= {"XDG_STATE_HOME": str(directory), "MOBULA_IGNORE_UNHANDLED_ERRORS": "1", "MOBULA_PRELOAD": ""}
-        cluster = Cluster(directory, network, dict.fromkeys(_SLOTS, os.environ["MOBULA_BINARY"]))
+        directory = Path(tempfile.mkdtemp(prefix="mobula-random-", dir="/tmp"))
+        os.environ |= {"XDG_STATE_HOME": str(directory), "MOBULA_LEASE": "5s", **VARIABLES}
+        binaries = dict.fromkeys(_SLOTS, os.environ["MOBULA_BINARY"])
+        cluster = Cluster(directory, network, binaries) if network else HostCluster(directory, binaries)
         try:
             while remaining:
                 seed, start = remaining.pop(0), time.monotonic()
-                outcomes = run_round(cluster, f"seed {seed}", generate(seed, without), last=len(remaining) % _ROUNDS_PER_JOB == 0, patience=patience)
+                steps = generate(seed, without, FAULTS if network else HOST_FAULTS)
+                outcomes = run_round(cluster, f"seed {seed}", steps, last=len(remaining) % _ROUNDS_PER_JOB == 0, patience=patience)
                 print(f"seed {seed} passed in {time.monotonic() - start:.1f} s: {dict(outcomes)}", flush=True)
         except RoundFailed as failure:
             print(f"{failure}\nThe logs of seed {seed} are in {directory}.\n", flush=True)

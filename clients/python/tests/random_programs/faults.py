@@ -5,10 +5,11 @@ from __future__ import annotations
 import signal
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
 
 from .cluster import TIMEOUT_S, Cluster, Node
 from .program import LONG_S
-from .steps import SLOTS, Step
+from .steps import NODE_LOST, Step
 
 _DRAIN_S = 3
 
@@ -17,17 +18,16 @@ class Faults:
     """Runs faults in the background while the program continues. The faults of one slot run one after the other.
 
     Attributes:
-        node_lost: whether a fault has begun that counts as the loss of a node.
         killed: the ids of the nodes that were killed with SIGKILL.
         history: what has happened, with the time of day as the logs of the nodes have it.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
-        self.node_lost = False
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self._note_loss = (directory / NODE_LOST).touch
         self.killed: set[str] = set()
         self.history: list[str] = []
         self._cluster = cluster
-        self._threads = {slot: ThreadPoolExecutor(1) for slot in SLOTS}
+        self._threads = {slot: ThreadPoolExecutor(1) for slot in cluster.nodes}
         self._futures: list[Future[None]] = []
 
     def begin(self, step: Step) -> None:
@@ -55,7 +55,7 @@ class Faults:
         self._note(self._cluster.nodes[step.target], "the fault is over")
 
     def _kill(self, step: Step, node: Node) -> None:
-        self.node_lost = True
+        self._note_loss()
         self.killed.add(node.id)
         node.kill()
         self._cluster.start(node.slot, node.directory if step.flag == "same_directory" else None)
@@ -65,22 +65,23 @@ class Faults:
         drain = self._cluster.start(node.slot).run("drain", node.id, f"--timeout={_DRAIN_S}s")
         if drain.returncode:
             self._note(node, f"stopped, because the drain has not finished: {drain.stderr.strip()}")
-            self.node_lost = True
-            node.process.terminate()
+            self._note_loss()
+            node.stop()
         node.process.wait(TIMEOUT_S)
 
     def _pause(self, step: Step, node: Node) -> None:
-        self.node_lost |= step.seconds == LONG_S
+        if step.seconds == LONG_S:
+            self._note_loss()
         node.process.send_signal(signal.SIGSTOP)
         time.sleep(step.seconds)
         node.process.send_signal(signal.SIGCONT)
         if step.seconds == LONG_S:
-            node.process.wait(TIMEOUT_S)
-            self._cluster.start(node.slot)
+            node.await_rejoin()
 
     def _partition(self, step: Step, node: Node) -> None:
         """Cuts two nodes off from each other. Both still reach the servers, so both keep their leases."""
-        self.node_lost |= step.seconds == LONG_S
+        if step.seconds == LONG_S:
+            self._note_loss()
         self._cluster.network.set_cut(step.target, step.other, True)
         time.sleep(step.seconds)
         self._cluster.network.set_cut(step.target, step.other, False)

@@ -1,7 +1,8 @@
 """The errors that the documentation allows in place of a value. Every other error is a failure of the test.
 
 A node counts as lost if it was killed, paused beyond its lease, stopped before its drain had finished, or cut off for more than a moment.
-A short pause, a short partition and a complete drain allow no error.
+So does a node whose power was cut, or whose cable was pulled for longer than its lease.
+Delay, a short outage, a quick restart of the server, a short pause, a short partition and a complete drain allow no error.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from .guarantees import NO_RESTARTS, Rule, rules_of
-from .steps import HOME, SLOTS, Step
+from .steps import HOME, SERVERS, SLOTS, Step
 from .work import SMALL
 
 OPERATIONS = {
@@ -18,26 +18,28 @@ OPERATIONS = {
 """How often each operation is chosen."""
 FAULTS = {"kill": 9, "drain": 4, "pause": 3, "partition": 4}
 """How often each fault is chosen."""
+HOST_FAULTS = {"cable": 7, "power": 6, "delay": 5, "kill": 1, "drain": 1}
+"""How often each fault is chosen on separate hosts."""
 OPTIONAL = ("back_pressure", "detached", "relay", "long_faults")
 """Variants that can be left out, like operations and faults."""
 LONG_S = 8.0
-"""A pause or a partition of this length outlasts a lease."""
+"""A fault of this length outlasts a lease. Separate hosts have a longer lease, and stretch such faults."""
 
 _LENGTH = 60
 _SIZES = (SMALL, 3_000, 150_000, 150_000, 700_000, 1_500_000)
 _ACTORS_MAX, _STREAMS_MAX, _GROUPS_MAX = 4, 3, 2
 
 
-def generate(seed: int, without: Collection[str] = ()) -> list[Step]:
+def generate(seed: int, without: Collection[str] = (), faults: dict[str, int] = FAULTS) -> list[Step]:
     """Returns the program of a seed. It has none of the operations, faults and variants that ``without`` names."""
-    return _Generator(seed, without).program()
+    return _Generator(seed, without, faults).program()
 
 
 class _Generator:
     """Has a method for each operation. The method adds a step if the variables that the step needs exist."""
 
-    def __init__(self, seed: int, without: Collection[str]) -> None:
-        self.random, self.without = random.Random(seed), without
+    def __init__(self, seed: int, without: Collection[str], faults: dict[str, int]) -> None:
+        self.random, self.without, self.faults = random.Random(seed), without, faults
         self.steps: list[Step] = []
         self.rules: dict[str, frozenset[Rule]] = {}
         self.values: list[str] = []
@@ -49,7 +51,7 @@ class _Generator:
     def program(self) -> list[Step]:
         faults = self.random.sample(range(_LENGTH // 4, _LENGTH), self.random.randint(1, 3))
         for i in range(_LENGTH):
-            if i in faults and not set(FAULTS) <= set(self.without):
+            if i in faults and not set(self.faults) <= set(self.without):
                 self.fault()
             getattr(self, self.choose(OPERATIONS))()
         while self.packs:
@@ -97,11 +99,15 @@ class _Generator:
             self.settle()
         slots = self.random.sample(SLOTS, 2)
         for slot in slots[: 2 if self.chance(0.35) else 1]:
-            step = Step(self.choose(FAULTS), target=slot, delay=self.random.choice((0, 0, 0.003, 0.02, 0.1)))
-            if step.op in ("pause", "partition"):
+            step = Step(self.choose(self.faults), target=slot, delay=self.random.choice((0, 0, 0.003, 0.02, 0.1)))
+            if step.op in ("pause", "partition", "cable", "power"):
                 step = replace(step, seconds=LONG_S if self.chance(0.4, "long_faults") else 0.7)
             if step.op == "partition":
                 step = replace(step, other=self.random.choice([HOME, HOME, *(s for s in SLOTS if s != slot)]))
+            if step.op == "delay":
+                step = replace(step, target=self.random.choice((slot, HOME, SERVERS[0])), seconds=self.random.choice((0.002, 0.01, 0.05)))
+            if step.op in ("cable", "power") and step.seconds != LONG_S and self.chance(0.5):
+                step = replace(step, target=HOME if step.op == "cable" and self.chance(0.4) else SERVERS[0])
             if step.op == "kill" and self.chance(0.3):
                 step = replace(step, flag="same_directory")
             self.add(step)
@@ -190,7 +196,7 @@ class _Generator:
     def restart(self) -> None:
         # An actor that is killed while it starts or restarts stays dead, and a fault can restart it at any time.
         names = [name for name in self.actors if not self.rules[name]]
-        if names and not any(step.op in FAULTS for step in self.steps):
+        if names and not any(step.op in self.faults for step in self.steps):
             self.add(Step("restart", target=self.random.choice(names)))
 
     def group(self) -> None:

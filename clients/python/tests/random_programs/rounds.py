@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-import gc
 import json
-import signal
 import tempfile
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from support.eventually import eventually
 
-import mobula
-
 from . import baseline
 from .cluster import TIMEOUT_S, Cluster
+from .driver import Driver, Hang
 from .faults import Faults
-from .program import FAULTS
-from .remote import RemoteRun, Violation
+from .on_hosts import HostCluster, HostFaults
+from .program import FAULTS, HOST_FAULTS
+from .remote import Violation
 from .steps import HOME, Step
 
 
@@ -38,71 +36,49 @@ def run_round(
     A step or a cleanup that takes more than ``patience`` seconds has hung. The cleanup first waits for ``meanwhile``.
     """
     directory = Path(tempfile.mkdtemp(prefix="round-", dir=cluster.directory))
-    faults = Faults(cluster)
-    run = RemoteRun(steps, directory, lambda: faults.node_lost)
+    directory.chmod(0o777)  # On separate hosts, the tasks belong to another user.
+    driver, faults = cluster.driver, (HostFaults if isinstance(cluster, HostCluster) else Faults)(cluster, directory)
     doing = "init"
     try:
-        if not mobula.is_initialized():
-            mobula.init(address=str(cluster.nodes[HOME].directory), namespace="random", log_to_driver=False)
-        for step in _with_final_checks(steps, run):
+        driver.begin(cluster.nodes[HOME].directory, steps, directory, patience)
+        for step in _with_final_checks(steps, driver):
             doing = str(step)
-            with _limit(patience):
-                faults.begin(step) if step.op in FAULTS else run.perform(step)
+            faults.begin(step) if step.op in FAULTS | HOST_FAULTS else driver.perform(step)
         doing = "the cleanup"
         faults.finish()
         if meanwhile is not None:
             meanwhile.result()
-        with _limit(patience):
-            run.release()
+        outcomes = driver.finish()
         _check_nodes_run(cluster)
         _await_nothing(lambda: baseline.left_in_job(cluster), patience)
         if last:
-            mobula.shutdown()
+            driver.shutdown()
             _await_nothing(lambda: baseline.left_after_job(cluster), patience)
         _check_incarnations(directory, faults.killed)
         _check_logs(cluster)
     except Exception as error:
         reason = str(error) if isinstance(error, Violation) else "".join(traceback.format_exception_only(error)).strip()
-        lines = [f"{title} failed at `{doing}`: {reason}", *_diagnosis(cluster, run.awaited if isinstance(error, _Hang) else "")]
-        mobula.shutdown()
+        lines = [f"{title} failed at `{doing}`: {reason}", *_diagnosis(cluster, driver.awaited() if isinstance(error, Hang) else "")]
+        driver.shutdown()
         with suppress(Exception):  # The first failure is the one to report.
             faults.finish()
         raise RoundFailed("\n".join([*lines, "Faults:", *faults.history, "Program:", *map(str, steps)])) from None
-    return run.outcomes
+    return outcomes
 
 
-class _Hang(Violation):
-    """A step has not finished in time."""
-
-
-@contextmanager
-def _limit(seconds: float) -> Iterator[None]:
-    def expire(*_: object) -> None:
-        raise _Hang(f"it hangs: it has not finished within {seconds:g} s")
-
-    previous = signal.signal(signal.SIGALRM, expire)
-    signal.setitimer(signal.ITIMER_REAL, seconds)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, previous)
-
-
-def _with_final_checks(steps: list[Step], run: RemoteRun) -> Iterator[Step]:
+def _with_final_checks(steps: list[Step], driver: Driver) -> Iterator[Step]:
     yield from steps
-    yield from (Step("check", target=name) for name in run.values())
+    yield from (Step("check", target=name) for name in driver.values())
 
 
 def _await_nothing(left: Callable[[], Iterator[str]], patience: float) -> None:
-    gc.collect()
     eventually(lambda: not list(left()), lambda: "the release of what has leaked:\n" + "\n".join(left()), patience, pause=0.5)
 
 
 def _check_nodes_run(cluster: Cluster) -> None:
     for node in cluster.nodes.values():
-        if node.process.poll() is not None:
-            raise Violation(f"{node.directory.name} has exited by itself")
+        if node.stopped_by_itself():
+            raise Violation(f"{node.directory.name} has stopped by itself")
 
 
 def _check_incarnations(directory: Path, killed: set[str]) -> None:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields
 
+SERVERS = ("s1", "s2", "s3")
+"""The slots of the servers. They run no tasks."""
 HOME = "home"
 """The slot of the driver's node, which never fails."""
 SLOTS = ("a", "b", "c")
 """The slots of the nodes that fail. A node has the resource that is named after its slot, and so has the node that replaces it."""
+NODE_LOST = "node-lost"
+"""The file in a round's directory that exists once a fault has begun that counts as the loss of a node."""
 INLINE_MAX = 4 << 10
 """The size of the largest put that outlives its owner."""
 

@@ -18,6 +18,9 @@ import mobula
 SMALL = 40
 """The size of a value that is sent inline."""
 
+_PROCESSES = next(filter(Path.exists, (Path("/run/machine/proc"), Path("/proc"))))
+"""The table that has the processes of all nodes, also if they are on separate hosts."""
+
 
 class IntendedError(Exception):
     """The error of a task that is meant to fail."""
@@ -135,13 +138,13 @@ class Service(State):
                 with open(f"{lock}.overlaps", "a", encoding="ascii") as file:
                     print(json.dumps({"old": old, "new": node}), file=file)
             fcntl.flock(self._lock, fcntl.LOCK_EX)
-        os.pwrite(self._lock, f"{node} {os.getpid():10}".encode(), 0)
+        os.pwrite(self._lock, f"{node} {os.readlink(_PROCESSES / 'self'):>10}".encode(), 0)
 
 
 def _dying(pid: int) -> bool:
     """Reports whether a process has exited, is exiting or has been sent SIGKILL. It then runs no more code, but may still hold its locks."""
     try:
-        status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+        status = dict(line.split(":", 1) for line in (_PROCESSES / f"{pid}/status").read_text().splitlines())
     except (FileNotFoundError, ProcessLookupError):
         return True
     return "VmSize" not in status or bool(int(status["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1)
