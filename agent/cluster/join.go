@@ -70,8 +70,21 @@ func isDuplicate(err error) bool {
 	return ok && refusal.Code == codes.AlreadyExists
 }
 
-// IsOtherCluster reports whether an attempt to join has found a cluster that the token is not for.
-func IsOtherCluster(err error) bool { return transport.IsOtherCluster(err) }
+// IsOtherCluster reports whether an attempt to join has found another cluster than the token's at every address.
+func IsOtherCluster(err error) bool {
+	if all, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(all.Unwrap(), func(e error) bool { return !transport.IsOtherCluster(e) })
+	}
+	return transport.IsOtherCluster(err)
+}
+
+// endsRetries is isFinal for a node that may be joining again.
+func endsRetries(err error, rejoining bool) bool {
+	if rejoining {
+		return isFinal(err) && !isDuplicate(err) || IsOtherCluster(err)
+	}
+	return isFinal(err)
+}
 
 // isFinal reports whether another attempt to join would fail in the same way, until the user changes something.
 func isFinal(err error) bool {
@@ -86,7 +99,7 @@ func (c *cluster) keepTrying(ctx context.Context, attempt func() error) error {
 	for {
 		err := attempt()
 		switch {
-		case err == nil || c.cfg.JoinTimeout == 0 || isFinal(err) && (!c.cfg.Rejoining || !isDuplicate(err)):
+		case err == nil || c.cfg.JoinTimeout == 0 || endsRetries(err, c.cfg.Rejoining):
 			return err
 		case time.Now().After(deadline):
 			return fmt.Errorf("the node could not join within %v: %w", c.cfg.JoinTimeout, err)

@@ -40,7 +40,7 @@ func (n standingNode) serve(ctx context.Context, report func(text string) error)
 		cfg.JoinTimeout = n.rejoin
 		cfg.Waiting = func(why error) error {
 			switch {
-			case !reported && cluster.IsOtherCluster(why):
+			case cluster.IsOtherCluster(why):
 				return why
 			case n.detached:
 				return reportOnce(fmt.Sprintf("The node waits for its cluster in process %d, and joins when a server answers.\n%v\n", os.Getpid(), why))
