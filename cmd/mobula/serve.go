@@ -50,7 +50,7 @@ func servedByPython(name, short string) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%w: set MOBULA_PYTHON to a Python that has the mobula package", err)
 			}
-			err = syscall.Exec(python, append([]string{python, "-m", "mobula.ray", "-m", "mobula.serve", name}, args...), os.Environ())
+			err = syscall.Exec(python, append([]string{python, "-m", "mobula.ray", "--libraries=mobula", "-m", "mobula.serve", name}, args...), os.Environ())
 			return fmt.Errorf("run %s: %w", python, err)
 		},
 	}

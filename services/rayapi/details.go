@@ -60,7 +60,7 @@ func (r *detailsReader) read(ctx context.Context) (Row, error) {
 	}
 }
 
-// runProgram answers a request and those that follow it, until one fails or none arrives.
+// runProgram answers a request and those that follow it, until one fails, Serve has stopped, or no request arrives.
 func (r *detailsReader) runProgram(ctx context.Context, reply chan<- detailsAnswer) {
 	p, err := r.python.start(ctx, "details")
 	if err != nil {
@@ -73,7 +73,7 @@ func (r *detailsReader) runProgram(ctx context.Context, reply chan<- detailsAnsw
 		limited, cancel := context.WithTimeout(ctx, serveTimeout)
 		answer.err = p.ask(limited, nil, &answer)
 		cancel()
-		if reply <- answer; answer.err != nil {
+		if reply <- answer; answer.err != nil || answer.Details == nil {
 			return
 		}
 		select {

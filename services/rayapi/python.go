@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/raytoken"
 	"github.com/mobula-dev/mobula/internal/workdir"
 )
@@ -26,11 +27,12 @@ const (
 	errorOutputMax = 2 << 10
 )
 
-// pythonLauncher starts the program mobula.serve._rest, whose docstring has the protocol.
+// pythonLauncher starts the program mobula.ray._serve_routes. The docstring of mobula.serve._rest has the protocol.
 type pythonLauncher struct {
 	python  string // the interpreter
 	nodeDir string
 	workDir string // applications are imported from here
+	control mobulav1.ControlPlaneServiceClient
 
 	startTool func(*exec.Cmd) (wait func() error, err error) // see dashboardconfig.Node
 }
@@ -53,8 +55,12 @@ func (e *refusedError) Error() string { return e.message }
 
 // start starts a command of the program. The program is stopped when ctx is canceled, and its owner must call finish in any case.
 func (l pythonLauncher) start(ctx context.Context, command string) (*program, error) {
+	libraries, err := runningServe(ctx, l.control)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
-	p := &program{cmd: exec.CommandContext(ctx, l.python, "-m", "mobula.ray", "-m", "mobula.serve._rest", command, "unix:"+l.nodeDir), cancel: cancel}
+	p := &program{cmd: exec.CommandContext(ctx, l.python, "-m", "mobula.ray._serve_routes", command, "unix:"+l.nodeDir), cancel: cancel}
 	if p.cmd.Dir = l.workDir; !workdir.Usable(l.workDir) {
 		p.cmd.Dir = workdir.ScratchPath(l.nodeDir, "serve")
 		_ = os.MkdirAll(p.cmd.Dir, 0o700) // Starting the program reports the error.
@@ -64,6 +70,9 @@ func (l pythonLauncher) start(ctx context.Context, command string) (*program, er
 		name, _, _ := strings.Cut(entry, "=")
 		return name == raytoken.Variable || name == raytoken.PathVariable
 	})
+	if libraries != "" { // Otherwise the Python environment decides which Serve starts.
+		p.cmd.Env = append(p.cmd.Env, "MOBULA_RAY_LIBRARIES="+libraries)
+	}
 	if binary, err := os.Executable(); err == nil && os.Getenv("MOBULA_BINARY") == "" {
 		p.cmd.Env = append(p.cmd.Env, "MOBULA_BINARY="+binary) // for the proxies
 	}
@@ -71,7 +80,7 @@ func (l pythonLauncher) start(ctx context.Context, command string) (*program, er
 	p.cmd.Cancel = func() error { return p.cmd.Process.Signal(syscall.SIGTERM) }
 	input, inputErr := p.cmd.StdinPipe()
 	output, outputErr := p.cmd.StdoutPipe()
-	err := errors.Join(inputErr, outputErr)
+	err = errors.Join(inputErr, outputErr)
 	var wait func() error
 	if err == nil {
 		wait, err = l.startTool(p.cmd)

@@ -21,6 +21,8 @@ const (
 	serveTimeout = time.Minute
 	// Serve runs for as long as this key exists in the control plane.
 	serveNamespace, serveStateKey = "mobula.dev/serve", "state"
+	// Ray's own Serve runs for as long as this key exists. Its controller has the same name as Mobula's, so the name cannot tell them apart.
+	rayServeNamespace, rayServeKey = "ray.internal_kv/serve", "ray-serve-serve-serve-logging-config-checkpoint"
 )
 
 // serveAPI serves the routes of Serve.
@@ -35,8 +37,9 @@ type serveAPI struct {
 func ServeOpener(workDir string) httproute.Open {
 	return func(host httproute.Host) (httproute.Service, error) {
 		python := pythonLauncher{python: cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"), nodeDir: host.Dir, workDir: workDir, startTool: host.StartTool}
+		python.control = mobulav1.NewControlPlaneServiceClient(host.Conn)
 		return &serveAPI{
-			node: mobulav1.NewNodeServiceClient(host.Conn), control: mobulav1.NewControlPlaneServiceClient(host.Conn),
+			node: mobulav1.NewNodeServiceClient(host.Conn), control: python.control,
 			deployer: newDeployer(python, host.Logger), reader: newDetailsReader(python),
 		}, nil
 	}
@@ -111,9 +114,25 @@ func (s *serveAPI) get(w http.ResponseWriter, r *http.Request) {
 
 // runs reports whether Serve runs. That needs no Python.
 func (s *serveAPI) runs(ctx context.Context) (bool, error) {
-	key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: serveNamespace, Name: serveStateKey}
-	found, err := s.control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{key}})
-	return len(found.GetRecords()) > 0 && found.GetRecords()[0].GetKey() != nil, err
+	libraries, err := runningServe(ctx, s.control)
+	return libraries != "", err
+}
+
+// runningServe returns whose Serve runs on the cluster: "mobula", "ray", or "" for neither.
+func runningServe(ctx context.Context, control mobulav1.ControlPlaneServiceClient) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, serveTimeout)
+	defer cancel()
+	for _, serve := range []struct{ libraries, namespace, key string }{{"mobula", serveNamespace, serveStateKey}, {"ray", rayServeNamespace, rayServeKey}} {
+		key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: serve.namespace, Name: serve.key}
+		found, err := control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{key}})
+		if err != nil {
+			return "", err
+		}
+		if records := found.GetRecords(); len(records) > 0 && records[0].GetKey() != nil {
+			return serve.libraries, nil
+		}
+	}
+	return "", nil
 }
 
 // details returns the state of Serve, with the applications of a file that the controller does not have.
@@ -123,6 +142,9 @@ func (s *serveAPI) details(ctx context.Context) (Row, error) {
 	var details Row
 	if runs {
 		details, err = s.reader.read(ctx)
+		if details == nil && err == nil { // The program may have been started for the other implementation of Serve.
+			details, err = s.reader.read(ctx)
+		}
 	}
 	if err != nil {
 		return nil, err

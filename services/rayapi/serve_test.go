@@ -60,7 +60,7 @@ func (fakeNode) GetStatus(context.Context, *mobulav1.GetStatusRequest, ...grpc.C
 func openServe(t *testing.T, python string) *serveAPI {
 	t.Helper()
 	start := func(cmd *exec.Cmd) (func() error, error) { return cmd.Wait, cmd.Start() }
-	launcher := pythonLauncher{python: python, nodeDir: t.TempDir(), startTool: start}
+	launcher := pythonLauncher{python: python, nodeDir: t.TempDir(), control: withoutServe{}, startTool: start}
 	s := &serveAPI{node: fakeNode{}, control: withoutServe{}, deployer: newDeployer(launcher, slog.New(slog.DiscardHandler)), reader: newDetailsReader(launcher)}
 	t.Cleanup(func() { _ = s.Close() })
 	return s

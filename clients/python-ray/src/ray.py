@@ -1,19 +1,11 @@
-"""Makes ``import ray`` import Mobula.
+"""Makes ``import ray`` import Mobula where Python does not read mobula_ray.pth, as in a directory of PYTHONPATH.
 
-This is a module and not a package, so that installing or removing it never touches a file of Ray's package.
+This is a module and not a package, so that installing or removing it never touches a file of Ray's package. Python prefers Ray's package to it.
 """
 
-import os
 import sys
 
-from mobula_ray import unmet_requirement
+import mobula_ray
 
-if problem := unmet_requirement():
-    raise ImportError(problem, name="ray")
-
-from mobula.ray import _hook
-
-os.environ[_hook.VARIABLE] = os.environ.get(_hook.VARIABLE) or "1"  # Workers then install the hook too.
 del sys.modules["ray"]
-_hook.install()
-sys.modules["ray"] = sys.modules["mobula.ray"]
+sys.modules["ray"] = mobula_ray.import_ray()

@@ -168,12 +168,102 @@ def test_serve_is_the_command_of_the_group(machine: Machine) -> None:
     assert machine.must("serve", "status", MOBULA_BINARY=str(echo)) == f"{machine.home}/venv/bin/python ray serve status\n"
 
 
-def test_names_are_refused_beside_ray(machine: Machine) -> None:
-    (machine.site / "ray").mkdir()
-    (machine.site / "ray" / "__init__.py").touch()
-    (machine.site / "ray" / "_version.py").write_text("version = '2.60.0'\n")
-    for command in (["ray", "--version"], ["serve", "status"], ["python", "-c", "import ray"]):
-        done = machine.run(*command)
-        assert done.returncode == 1 and "both Ray" in done.stderr and "pip uninstall ray" in done.stderr
-    machine.must("python", "-c", "import importlib.util; assert importlib.util.find_spec('ray')")
-    assert machine.must("python", "-m", "mobula.ray", "-c", "import ray; print(ray.__name__)") == "mobula.ray\n"
+def add_ray(machine: Machine, version: str = "2.57.1") -> None:
+    """Installs a small imitation of Ray. tests/switch uses real ones."""
+    files = {
+        "ray/__init__.py": "",
+        "ray/_version.py": f"version, commit = {version!r}, 'abc'",
+        "ray/_private/log.py": "def generate_logging_config(): pass",
+        "ray/scripts/__init__.py": "",
+        "ray/scripts/scripts.py": "def main(): print('the command of Ray')",
+        "ray/air/__init__.py": "",
+        "ray/serve/__init__.py": "import absent_dependency",
+        f"ray-{version}.dist-info/METADATA": f"Name: ray\nVersion: {version}\n",
+        f"ray-{version}.dist-info/RECORD": "../../../bin/ray,,\n",
+        f"ray-{version}.dist-info/entry_points.txt": "[console_scripts]\nray = ray.scripts.scripts:main\n",
+    }
+    for name, text in files.items():
+        (machine.site / name).parent.mkdir(exist_ok=True)
+        (machine.site / name).write_text(text)
+
+
+# The package's name shows whose libraries a process has.
+WHOSE = "from ray import air; print(air.__name__)"
+
+
+@pytest.mark.parametrize(
+    ("version", "libraries", "module", "line"),
+    [
+        ("2.57.1", "", "ray.air", "the libraries of Ray 2.57.1"),
+        ("2.57.1", "mobula", "mobula.ray.air", "its own libraries"),
+        ("2.40.0", "", "mobula.ray.air", "2.40.0 is installed"),
+    ],
+)
+def test_driver_and_workers_get_the_chosen_libraries(machine: Machine, version: str, libraries: str, module: str, line: str) -> None:
+    add_ray(machine, version)
+    program = """
+import importlib.metadata, sys, ray
+look = lambda: (ray.air.__name__, ray.__version__, importlib.metadata.version("ray"), ray.__commit__, "ray.air" in sys.modules)
+ray.init(num_cpus=1, include_dashboard=False)
+assert ray.get(ray.remote(look).remote()) == look()
+print(*look())
+"""
+    done = machine.run("python", "-c", program, MOBULA_RAY_LIBRARIES=libraries)
+    assert done.stdout == f"{module} {version} {version} abc True\n", done.stderr
+    assert done.stderr.count("Running on Mobula") == 1 and line in done.stderr
+
+
+def test_precedence_of_the_choices(machine: Machine) -> None:
+    add_ray(machine)
+    child = f"import subprocess; subprocess.run(['python', '-c', {WHOSE!r}])"
+    assert machine.must("python", "-m", "mobula.ray", "-c", child) == "mobula.ray.air\n"
+    assert machine.must("python", "-m", "mobula.ray", "-c", WHOSE, MOBULA_RAY_LIBRARIES="ray") == "ray.air\n"
+    assert machine.must("python", "-m", "mobula.ray", "--libraries=mobula", "-c", child, MOBULA_RAY_LIBRARIES="ray") == "mobula.ray.air\n"
+    assert machine.must("python", "-c", "import mobula.air; " + WHOSE) == "mobula.ray.air\n"
+    assert machine.must("python", "-c", WHOSE + "; import ray; assert not hasattr(ray, 'serve')", MOBULA_RAY="1") == "ray.air\n"
+    assert "must be mobula or ray" in machine.run("python", "-c", WHOSE, MOBULA_RAY_LIBRARIES="both").stderr
+    (machine.home / "ray.py").write_text("print('a ray tracer')")
+    assert machine.must("python", "-c", "import ray") == "a ray tracer\n"
+
+
+def test_variable_selects_ray_itself(machine: Machine) -> None:
+    for command in (["ray", "status"], ["python", "-c", "import ray"]):
+        assert "Ray is not installed" in machine.run(*command, MOBULA_RAY="0").stderr
+    add_ray(machine)
+    assert machine.must("ray", MOBULA_RAY="0") == "the command of Ray\n"
+    for path in ("", f"{mobula.__path__[0]}/ray/_path", str(PROJECT / "src")):
+        assert machine.must("python", "-c", "import ray; print(ray.__file__)", MOBULA_RAY="0", PYTHONPATH=path) == f"{machine.site}/ray/__init__.py\n"
+
+
+def test_script_of_ray_is_restored_and_follows_the_switch(machine: Machine) -> None:
+    add_ray(machine)
+    machine.must("python", "-m", "mobula.ray", "--restore-commands")
+    version = "import os; os.execlp('ray', 'ray', '--version')"
+    for libraries in ("ray", "mobula"):
+        assert machine.must("python", "-c", version, MOBULA_RAY_LIBRARIES=libraries) == "ray, version 2.57.1\n"
+    (machine.site / "mobula_ray.pth").unlink()
+    assert machine.must("python", "-c", version) == "the command of Ray\n"
+
+
+def test_packages_find_ray_without_importing_it_but_installers_do_not(machine: Machine) -> None:
+    program = """
+import sys
+from importlib import metadata, util
+assert util.find_spec("ray").submodule_search_locations
+assert not list(metadata.distributions(name="ray", path=sys.path[:]))
+print(metadata.version("ray"), *(package.version for package in metadata.distributions() if package.name == "ray"), "mobula" in sys.modules)
+"""
+    assert machine.must("python", "-c", program) == "2.60.0 2.60.0 False\n"
+
+
+def test_core_works_in_workers_that_lack_the_ray_of_their_driver(machine: Machine) -> None:
+    add_ray(machine)
+    program = f"""
+import shutil, ray
+shutil.rmtree("{machine.site}/ray")
+ray.init(num_cpus=1, include_dashboard=False)
+print(ray.get(ray.remote(lambda: ray.get(ray.put(7))).remote()))
+ray.get(ray.remote(lambda: __import__("ray.data")).remote())
+"""
+    done = machine.run("python", "-c", program)
+    assert done.stdout == "7\n" and "needs Ray's wheel" in done.stderr, done.stderr

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from typing import NoReturn
 
@@ -13,11 +12,6 @@ def main() -> NoReturn:
         from mobula import _compare
 
         sys.exit(_compare.main(sys.argv[2:]))
-    if sys.argv[1:2] in (["serve"], ["ray"]):
-        os.environ.setdefault("MOBULA_PYTHON", sys.executable)
-    from mobula._program.node import StartError, find_binary
+    from mobula._program.node import exec_binary
 
-    try:
-        os.execv(find_binary(), ["mobula", *sys.argv[1:]])
-    except (OSError, StartError) as error:
-        sys.exit(f"mobula: {error}")
+    exec_binary(sys.argv[1:])

@@ -23,6 +23,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import IO
 
+_REAL_RAY = {"MOBULA_RAY": "0"}  # The package mobula-ray may be installed.
 _LINUX = sys.platform == "linux"
 _PR_SET_CHILD_SUBREAPER = 36
 # Looking at memory costs time on the machine that is measured: at most one part in twenty of it, and at most four times a second.
@@ -118,7 +119,7 @@ def _ray_python(named: str | None, first: str) -> str:
     python = named or shutil.which(first)
     if python is None:
         raise ValueError(f"there is no {first!r} on PATH")
-    asked = subprocess.run([python, "-c", "import importlib.metadata as m; m.version('ray')"], capture_output=True)
+    asked = subprocess.run([python, "-c", "import importlib.metadata as m; m.version('ray')"], capture_output=True, env=os.environ | _REAL_RAY)
     if asked.returncode:
         raise ValueError(f"{python} has no Ray: pip install ray there, or name another Python with --ray-python")
     return python
@@ -139,7 +140,7 @@ def _run(on: str, command: Sequence[str], quiet: bool) -> Run:
     before = os.times()
     start = time.perf_counter()
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        process = subprocess.Popen(command, stdout=output, stderr=errors)
+        process = subprocess.Popen(command, stdout=output, stderr=errors, env=os.environ | _REAL_RAY if on == "ray" else None)
         peak = _watch(process)
         wall = time.perf_counter() - start
         left = _end_orphans()

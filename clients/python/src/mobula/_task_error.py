@@ -161,7 +161,7 @@ TITLES = ("mobula::", "ray::")
 
 def prefix() -> str:
     """Return how that line begins in this process: as in Ray, where programs look for it, if ``ray`` is Mobula here."""
-    return TITLES["MOBULA_RAY" in os.environ]
+    return TITLES[os.environ.get("MOBULA_RAY", "0") != "0"]
 
 
 def header(title: str, pid: int = 0, actor_id: str = "", actor_repr: str = "") -> str:

@@ -38,7 +38,7 @@ def reseed() -> None:
 def set_up_imports() -> None:
     """Makes imports find what the job's code expects. If a zygote has called it, the call in its workers changes nothing."""
     import_path.apply()
-    if os.environ.get("MOBULA_RAY"):  # the driver runs a program that was written for Ray
+    if os.environ.get("MOBULA_RAY", "") not in ("", "0"):  # the driver runs a program that was written for Ray
         from mobula.ray import _hook
 
         _hook.install()

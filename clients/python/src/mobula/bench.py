@@ -416,6 +416,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
         print(line, flush=True)
         lines.append(line)
 
+    if options.on == "ray":
+        os.environ["MOBULA_RAY"] = "0"  # The package mobula-ray may be installed.
     module = "ray" if options.on == "ray" else "mobula.ray"
     _run(module, lambda name: not options.only or any(part in name for part in options.only), options.pause, report)
     if options.json:

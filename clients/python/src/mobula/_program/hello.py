@@ -26,6 +26,8 @@ def make_remote_hello(namespace: str | None, logs: bool) -> Any:
         wants_logs=logs,
     )
     hello.worker_env.update({name: os.environ[name] for name in _SETTINGS if name in os.environ})
+    if "MOBULA_RAY" in os.environ or "MOBULA_RAY_LIBRARIES" in os.environ:  # The node's value must not override the driver's choice.
+        hello.worker_env["MOBULA_RAY_LIBRARIES"] = os.environ.get("MOBULA_RAY_LIBRARIES", "")
     hello.worker_env[preload.VARIABLE] = preload.used()
     if preload.VARIABLE in os.environ:
         hello.worker_env[preload.CHOICE_VARIABLE] = os.environ[preload.VARIABLE]

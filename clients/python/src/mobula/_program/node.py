@@ -10,9 +10,10 @@ import secrets
 import shutil
 import signal
 import socket
+import sys
 import tempfile
 import threading
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from mobula._session.takeover import VARIABLES, VERSION, read
 
@@ -60,6 +61,16 @@ class NodeProcess:
             self.process.kill()
             self.process.wait()
         shutil.rmtree(self.directory, ignore_errors=True)
+
+
+def exec_binary(arguments: list[str]) -> NoReturn:
+    """Replaces this process with the mobula program. Its commands for Serve and Ray use this interpreter by default."""
+    if arguments[:1] in (["serve"], ["ray"]):
+        os.environ.setdefault("MOBULA_PYTHON", sys.executable)
+    try:
+        os.execv(find_binary(), ["mobula", *arguments])
+    except (OSError, StartError) as error:
+        sys.exit(f"mobula: {error}")
 
 
 def find_binary() -> str:

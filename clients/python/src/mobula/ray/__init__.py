@@ -7,7 +7,6 @@ use. If Mobula lacks a name that Ray has, the AttributeError or ModuleNotFoundEr
 from __future__ import annotations
 
 import importlib
-import importlib.util
 from typing import TYPE_CHECKING, Any
 
 import mobula
@@ -47,8 +46,8 @@ _HOMES = {
     "cpp_function": "mobula.ray.cross_language",
 }
 _MODULES = frozenset({
-    "_common", "_private", "_raylet", "actor", "autoscaler", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions", "experimental",
-    "job_config", "job_submission", "remote_function", "runtime_context", "runtime_env", "types", "util",
+    "_common", "_private", "_raylet", "_version", "actor", "autoscaler", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions",
+    "experimental", "job_config", "job_submission", "remote_function", "runtime_context", "runtime_env", "types", "util",
 })  # fmt: skip
 
 _hook.explain_missing()
@@ -56,15 +55,17 @@ _hook.explain_missing()
 
 def __getattr__(name: str) -> Any:
     if name == "__all__":
-        return sorted({*mobula.__all__, *_HOMES, "SCRIPT_MODE", "WORKER_MODE", "__version__", "actor", "util"})
+        return sorted({*mobula.__all__, *_HOMES, "SCRIPT_MODE", "WORKER_MODE", "__version__", "LOCAL_MODE", "actor", "autoscaler", "util"})
     if name == "logger":
         import logging
 
         return logging.getLogger("ray")
     if name == "worker":
         return importlib.import_module("mobula.ray._private.worker")
-    if name in _MODULES or (name in _hook.LIBRARIES and importlib.util.find_spec(f"mobula.ray.{name}")):
-        return importlib.import_module(f"mobula.ray.{name}")
+    if name in _MODULES or name == "data":
+        return _hook.submodule(f"mobula.ray.{name}")
+    if name in _hook.LIBRARIES:
+        return _hook.optional_submodule(f"mobula.ray.{name}")
     home = _HOMES.get(name)
     if home is not None:
         value = getattr(importlib.import_module(home), name)

@@ -12,22 +12,25 @@ import sys
 from types import CodeType, ModuleType, TracebackType
 from typing import NoReturn
 
-from mobula.ray import _hook
+from mobula.ray import _choice, _hook, _wheel
 
 _USAGE = """\
 usage: python -m mobula.ray [--libraries=ray] script.py [argument ...]
        python -m mobula.ray [--libraries=ray] -m module [argument ...]
        python -m mobula.ray [--libraries=ray] -c command [argument ...]
+       python -m mobula.ray --restore-commands
 
 Run a Ray program on Mobula. In this process and in its workers, "ray" and its submodules refer to Mobula.
 
   --libraries=ray     use the installed Ray's Tune, Train, Serve, Data and RLlib, and run them on Mobula's core
-  --libraries=mobula  use Mobula's own libraries (default)"""
-_LIBRARIES = {"mobula": "1", "ray": _hook.BRIDGE}
+  --libraries=mobula  use Mobula's own libraries (the default, unless MOBULA_RAY_LIBRARIES is ray)
+  --restore-commands  write the commands "ray" and "serve" again, after uninstalling mobula-ray or Ray has deleted them"""
 
 
 def main(arguments: list[str]) -> None:
     """Runs the program that the arguments name."""
+    if arguments == ["--restore-commands"]:
+        _restore_commands()
     libraries, arguments = _take_libraries(arguments)
     if not arguments or arguments[0] in ("-h", "--help"):
         print(_USAGE, file=sys.stdout if arguments else sys.stderr)
@@ -35,14 +38,16 @@ def main(arguments: list[str]) -> None:
     if (arguments[0].startswith("-") and arguments[0] not in ("-m", "-c")) or (arguments[0] in ("-m", "-c") and len(arguments) < 2):
         print(f"mobula.ray: expected a script, a module or a command after {arguments[0]}\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
-    os.environ[_hook.VARIABLE] = _LIBRARIES[libraries]
     # Python processes that the program starts find a package ray there that is Mobula too: by PYTHONPATH or, those that multiprocessing
     # spawns, by this process's sys.path.
     os.environ["PYTHONPATH"] = os.pathsep.join([_hook.PATH, *filter(None, [os.environ.get("PYTHONPATH")])])
     sys.path.insert(1, _hook.PATH)
     try:
-        _hook.install()
-    except ImportError as error:
+        libraries = libraries or _choice.requested() or "mobula"
+        if libraries == "ray":
+            _wheel.installed()
+        _choice.use(libraries)
+    except (ImportError, ValueError) as error:
         sys.exit(f"mobula.ray: {error}")
     module = ModuleType("__main__")
     module.__builtins__ = __builtins__  # type: ignore[attr-defined]
@@ -53,12 +58,22 @@ def main(arguments: list[str]) -> None:
     _run(code, module)
 
 
+def _restore_commands() -> NoReturn:
+    from mobula.ray import _commands
+
+    try:
+        _commands.restore()
+    except OSError as error:
+        sys.exit(f"mobula.ray: {error}")
+    sys.exit(0)
+
+
 def _take_libraries(arguments: list[str]) -> tuple[str, list[str]]:
-    """Returns whose libraries are asked for, and the other arguments."""
+    """Returns the value of --libraries, which may be empty, and the other arguments."""
     if not arguments or arguments[0].partition("=")[0] != "--libraries":
-        return "mobula", arguments
+        return "", arguments
     rest = [*arguments[0].split("=", 1)[1:], *arguments[1:]]
-    if not rest or rest[0] not in _LIBRARIES:
+    if not rest or rest[0] not in _choice.MODES:
         print(f"mobula.ray: --libraries must be mobula or ray\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
     return rest[0], rest[1:]

@@ -18,7 +18,7 @@ def attributes(package: str, home: str, submodules: frozenset[str] = frozenset()
 
     def getattr_of_package(name: str) -> Any:
         if name in submodules:
-            return importlib.import_module(f"{package}.{name}")
+            return _hook.optional_submodule(f"{package}.{name}")
         try:
             return getattr(importlib.import_module(homes.get(name, home)), name)
         except AttributeError:

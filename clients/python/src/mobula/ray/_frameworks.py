@@ -5,6 +5,8 @@
 | ``_private.runtime_env.constants.RAY_JOB_CONFIG_JSON_ENV_VAR`` | verl |
 | ``_private.worker.global_worker.gcs_client``, a property in ``_program/global_worker.py`` | OpenRLHF |
 | ``scripts.scripts.memory_summary`` | NeMo-RL |
+| ``scripts.scripts.main``, ``serve.scripts.cli`` | the scripts ``ray`` and ``serve`` that Ray installs |
+| ``util.client`` | packages that test for Ray Client |
 | ``state`` | cosmos-xenna, NeMo Curator |
 | ``dashboard.modules.metrics.install_and_start_prometheus`` | NeMo Curator |
 | ``util.accelerators.accelerators`` | ray.serve.llm |
@@ -24,11 +26,11 @@ import shutil
 from collections.abc import Mapping
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import mobula
-from mobula.ray import _hook
+from mobula.ray import _commands, _hook
 
 _PROMETHEUS_VERSION = "3.5.0"
 _DOWNLOAD_TIMEOUT_S = 60
@@ -93,17 +95,23 @@ MODULES: Mapping[str, Mapping[str, object]] = {
         "get_prometheus_download_url": get_prometheus_download_url,
         "get_prometheus_filename": get_prometheus_filename,
     },
-    "ray.scripts.scripts": {"memory_summary": memory_summary},
+    "ray.scripts.scripts": {"main": _commands.ray, "memory_summary": memory_summary},
+    "ray.serve.scripts": {"cli": _commands.serve},
+    "ray.util.client": {"num_connected_contexts": lambda: 0, "ray": SimpleNamespace(is_connected=lambda: False)},
 }
 """Modules with all their names. The packages above them exist too."""
 
-_ALIASES = {"ray.state": "mobula.ray._private.state", "ray.util.accelerators.accelerators": "mobula.ray.util.accelerators"}
+ALIASES = {
+    "ray.runtime_env.runtime_env": "mobula.ray.runtime_env",
+    "ray.state": "mobula.ray._private.state",
+    "ray.util.accelerators.accelerators": "mobula.ray.util.accelerators",
+}
 
 
 def find(name: str) -> ModuleSpec | None:
     """Returns the spec of ``mobula.NAME`` if ``name``, such as "ray.scripts", is one of these modules or a package above one."""
-    if name in _ALIASES:
-        return ModuleSpec(f"mobula.{name}", _hook.Alias(_ALIASES[name]))
+    if name in ALIASES:
+        return ModuleSpec(f"mobula.{name}", _hook.Alias(ALIASES[name]))
     if any(f"{module}.".startswith(f"{name}.") for module in MODULES):
         return ModuleSpec(f"mobula.{name}", _TableLoader(), is_package=True)
     return None

@@ -2,11 +2,12 @@
 
 The modules of the drop-in are real ones, below ``mobula.ray``. A finder at the head of ``sys.meta_path`` answers for ``ray`` and every
 ``ray.x.y`` with the module ``mobula.ray.x.y``: the same object under a second name, so that classes, ``isinstance`` and pickles agree
-whatever it was imported as. An installed Ray is neither imported nor found, unless the runner was asked for its libraries (see
+whatever it was imported as. An installed Ray is neither imported nor found, unless its libraries were chosen (see ``_choice`` and
 ``_bridge``). What Mobula does not have is a ModuleNotFoundError that says so.
 
 The runner (``python -m mobula.ray``) installs the hook before it runs the program, and sets MOBULA_RAY, by which workers and nodes
-that the program starts know to do the same. Without the runner nothing is installed, and ``ray`` means what it always meant.
+that the program starts know to do the same. The package mobula-ray does both at the first ``import ray``. Without either,
+``ray`` means what it always meant.
 """
 
 from __future__ import annotations
@@ -25,13 +26,17 @@ if TYPE_CHECKING:
 else:  # Every worker imports this module, and importlib.abc would double its start time. The import system needs only the methods.
     Loader = MetaPathFinder = object
 
-# Set in the environment of a process in which ``ray`` is Mobula: to BRIDGE where the libraries are those of Ray's wheel, else to 1.
+# Set in the environment of a process in which ``ray`` is Mobula: to BRIDGE or NATIVE once the libraries are chosen, and otherwise to 1.
+# The value 0 selects Ray itself.
 VARIABLE = "MOBULA_RAY"
 BRIDGE = "libraries=ray"
+NATIVE = "libraries=mobula"
 # Where Python processes that were started with it in their path find a package ray that installs the hook.
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_path")
 # The packages of Ray that stand on its core.
 LIBRARIES = frozenset({"air", "data", "rllib", "serve", "train", "tune"})
+# Mobula's own libraries, which a process cannot mix with Ray's.
+NATIVE_MODULES = frozenset({"mobula.air", "mobula.data", "mobula.rl", "mobula.serve", "mobula.train", "mobula.tune", "mobula.ray.util.sgd"})
 
 _HOME = "mobula.ray"
 # The benchmark of an installed Ray runs unmodified: this one module of it is read from there. It imports nothing but public API
@@ -47,21 +52,48 @@ def install() -> None:
             f"ray was imported from {getattr(here, '__file__', '?')} before the import could be redirected to Mobula: install the hook first",
             name="ray",
         )
-    if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
+    if not _is_installed():
         sys.meta_path.insert(0, _Finder())
+    if _bridged() or switched():
+        from mobula.ray._wheel import find
+
+        if found := find():  # The module must agree with the metadata.
+            vars(sys.modules[_HOME]).update(__version__=found.version, __commit__=found.commit)
     if _bridged():
         from mobula.ray._bridge import finder as bridge
 
         bridge.install()
 
 
+def _is_installed() -> bool:
+    return any(isinstance(finder, _Finder) for finder in sys.meta_path)
+
+
+def switched() -> bool:
+    """Reports whether the package mobula-ray is installed. Its .pth file imports it when Python starts."""
+    return "mobula_ray" in sys.modules
+
+
+def submodule(name: str) -> ModuleType:
+    """Imports a module such as "mobula.ray.tune". Under the hook, it also gets Ray's name in sys.modules, where packages look for it."""
+    return importlib.import_module(name.removeprefix("mobula.") if _is_installed() else name)
+
+
+def optional_submodule(name: str) -> ModuleType:
+    """Imports a module that Ray would not import for an attribute. A failure is an AttributeError, so that ``hasattr`` does not raise."""
+    try:
+        return submodule(name)
+    except ImportError as error:
+        raise AttributeError(f"{name.removeprefix('mobula.')} cannot be imported: {error}", name=name.rpartition(".")[2]) from error
+
+
 def _bridged() -> bool:
-    return os.environ.get(VARIABLE) == BRIDGE
+    return os.environ.get(VARIABLE) == BRIDGE and _is_installed()
 
 
 def install_if_asked() -> None:
     """Installs the hook in a process whose environment has MOBULA_RAY set: a worker of a program that runs under the runner."""
-    if os.environ.get(VARIABLE):
+    if os.environ.get(VARIABLE, "") not in ("", "0"):
         install()
 
 
@@ -74,12 +106,13 @@ def explain_missing() -> None:
 def missing(name: str) -> str:
     """Returns what is said of a name of Ray (such as "ray.tune") that is not there."""
     if _bridged():
-        from mobula.ray._bridge import wheel
+        from mobula.ray._wheel import find
 
-        return wheel.installed().lacks(name)
+        if found := find():
+            return found.lacks(name)
     said = f"{name} is not part of this version of Mobula"
     if name.split(".")[1] in LIBRARIES:
-        return f"{said}; with Ray installed, `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
+        return f"{said}; with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
     return said
 
 
@@ -87,7 +120,7 @@ def fall_back(name: str) -> ModuleType:
     """Answers for an attribute of a package (such as "ray.util.timer") with a module of the bridge or of ``_frameworks``, or by AttributeError."""
     attribute = name.rpartition(".")[2]
     if _bridged() and not attribute.startswith("__") and _find(name):
-        return importlib.import_module(name)
+        return optional_submodule(name)
     if not attribute.startswith("_") and _for_frameworks(name):
         return importlib.import_module(f"mobula.{name}")
     raise AttributeError(missing(name), name=attribute) from None

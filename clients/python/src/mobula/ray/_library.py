@@ -117,7 +117,7 @@ class _Module(ModuleType):
         # Tools ask every loaded module for __file__, __wrapped__ and the like, which must import nothing.
         value = _ABSENT if name.startswith("__") else _look_up(self.__name__, name)
         if path in _declared and (value is _ABSENT or isinstance(value, ModuleType)):
-            value = importlib.import_module(path)
+            value = _hook.submodule(path)
         if value is _ABSENT:
             raise AttributeError(_hook.missing(path.removeprefix("mobula.")), name=name)
         vars(self)[name] = value
@@ -147,4 +147,4 @@ class _Finder(MetaPathFinder, Loader):
         return _Module(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
-        pass
+        module.__file__ = sys.modules[module.__name__.rpartition(".")[0]].__file__  # It is the file that declares the module.

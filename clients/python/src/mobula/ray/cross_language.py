@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NoReturn
 
-__all__ = ["cpp_function", "java_actor_class", "java_function"]
+__all__ = ["cpp_actor_class", "cpp_function", "java_actor_class", "java_function"]
 
 
 def _refuse(language: str) -> NoReturn:
@@ -22,5 +22,10 @@ def java_actor_class(class_name: str) -> NoReturn:
 
 
 def cpp_function(function_name: str) -> NoReturn:
+    """Raises NotImplementedError: there are no C++ workers."""
+    _refuse("C++")
+
+
+def cpp_actor_class(create_function_name: str, class_name: str) -> NoReturn:
     """Raises NotImplementedError: there are no C++ workers."""
     _refuse("C++")

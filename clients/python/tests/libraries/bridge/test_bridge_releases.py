@@ -1,4 +1,4 @@
-"""Ray's real libraries on Mobula, for each tested release. Those are installed once, into .venv-bridge-RELEASE."""
+"""Ray's real libraries on Mobula, for each supported release. Those are installed once, into .venv-bridge-RELEASE."""
 
 import os
 import re
@@ -9,10 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from mobula.ray._bridge.wheel import TESTED
+import mobula.ray
+from mobula.ray._wheel import SUPPORTED
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[4]
+PINNED = mobula.ray.__version__.rpartition(".")[0]
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.usefixtures("binary")]
 
@@ -27,6 +29,8 @@ def python_with(release):
         (site / "outer.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
         pins = [f"--constraint={HERE.parents[2] / name}" for name in ("requirements-dev.txt", "constraints-libraries.txt")]
         subprocess.run(["uv", "pip", "install", "--quiet", "--python", python, *pins, f"ray[tune,train,serve,data,rllib]=={release}.*"], check=True)
+        if release < "2.57":  # Serve fails with newer versions, also on Ray.
+            subprocess.run(["uv", "pip", "install", "--quiet", "--python", python, "fastapi<0.137", "protobuf<7"], check=True)
         (venv / "installed").touch()
     return python
 
@@ -38,8 +42,16 @@ def run(release, program, home):
     subprocess.run([python_with(release), "-m", "mobula.ray", "--libraries=ray", program], cwd=home, env=env, timeout=1200, check=True)
 
 
-@pytest.mark.parametrize("program", sorted((HERE / "programs").glob("*.py")), ids=lambda path: path.stem)
-@pytest.mark.parametrize("release", TESTED)
+# Data and Serve use most of the private names, so they run on every release.
+CASES = [
+    pytest.param(release, program, id=f"{release}-{program.stem}")
+    for release in SUPPORTED
+    for program in sorted((HERE / "programs").glob("*.py"))
+    if release in (SUPPORTED[0], "2.57", PINNED, SUPPORTED[-1]) or program.stem in ("processing", "serving")
+]
+
+
+@pytest.mark.parametrize(("release", "program"), CASES)
 def test_library_works(release, program, tmp_path):
     run(release, program, tmp_path)
 
@@ -48,8 +60,8 @@ def test_library_works(release, program, tmp_path):
 def test_acceptance_program_works(program, tmp_path):
     if reason := re.search(r"^# (not on Ray: .*)", program.read_text(), re.MULTILINE):
         pytest.skip(reason[1])
-    run(TESTED[0], program, tmp_path)
+    run(PINNED, program, tmp_path)
 
 
 def test_libraries_work_on_two_nodes(tmp_path):
-    run(TESTED[0], HERE / "two_nodes.py", tmp_path)
+    run(PINNED, HERE / "two_nodes.py", tmp_path)

@@ -5,11 +5,11 @@ Ray's compiled core is never loaded.
 
 | File | Job |
 |---|---|
-| wheel | finds the installed Ray |
 | finder | chooses for each module between the wheel and Mobula |
 | names | the tables of private names, and what stands for each |
 | cluster, worker, streams, series, loopback | what stands for them |
+| serve_routes | answers a node's HTTP routes for Ray's Serve |
 
-To support another release of Ray, add it to ``wheel.TESTED``, run tests/libraries/bridge with ``-m slow``, and add to ``names`` what the
+To support another release of Ray, add it to ``_wheel.SUPPORTED``, run tests/libraries/bridge with ``-m slow``, and add to ``names`` what the
 errors name.
 """

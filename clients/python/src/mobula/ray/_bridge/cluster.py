@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import mobula
 from mobula._gen import controlplane_pb2, state_pb2
 from mobula._session.ask import ask_state
-from mobula.ray._bridge.wheel import Partial
 from mobula.ray._private import state
+from mobula.ray._wheel import Partial
 from mobula.ray.experimental import internal_kv
 
 

@@ -11,8 +11,8 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from mobula.ray import _hook
-from mobula.ray._bridge import names, wheel
+from mobula.ray import _frameworks, _hook, _wheel
+from mobula.ray._bridge import names
 
 if TYPE_CHECKING:
     from importlib.metadata import Distribution, DistributionFinder
@@ -22,24 +22,28 @@ _DROP_IN = os.path.dirname(_hook.__file__)
 _HELPERS = frozenset({
     "ray._common.utils", "ray._private.ray_constants", "ray._private.utils", "ray.util.annotations", "ray.util.debug",
 })  # fmt: skip
-_NATIVE = frozenset({"mobula.air", "mobula.data", "mobula.rl", "mobula.serve", "mobula.train", "mobula.tune", "mobula.ray.util.sgd"})
 
 
 def install() -> None:
-    """Puts the bridge before the drop-in, once. Raises ImportError without a wheel, or when one of Mobula's own libraries is in use."""
-    if any(isinstance(finder, _Finder) for finder in sys.meta_path):
+    """Puts the bridge before the drop-in, once. Raises ImportError if one of Mobula's own libraries is in use."""
+    if any(isinstance(finder, _Finder | _WithoutWheel) for finder in sys.meta_path):
         return
-    found = wheel.installed()
-    for name in _NATIVE & sys.modules.keys():
+    found = _wheel.find()
+    if found is None:
+        sys.meta_path.insert(0, _WithoutWheel())
+        return
+    for name in _hook.NATIVE_MODULES & sys.modules.keys():
         raise _mixture(name)
     sys.path.append(os.path.join(found.root, "thirdparty_files"))  # psutil and colorama, which the wheel carries
     sys.meta_path.insert(0, _Finder(found))
-    names.add_to_mobula(found)
+    names.add_to_mobula()
 
 
 def _mixture(name: str) -> ImportError:
     return ImportError(
-        f"{name} is Mobula's own library, and a process uses either Mobula's libraries or Ray's: run without --libraries=ray", name=name
+        f"{name} is Mobula's own library, and a process uses either Mobula's libraries or Ray's: "
+        "set MOBULA_RAY_LIBRARIES=mobula, and run without --libraries=ray",
+        name=name,
     )
 
 
@@ -47,17 +51,17 @@ def _is_mobulas(name: str) -> bool:
     parts = name.split(".")[1:]
     if parts[0] in _hook.LIBRARIES or name in _HELPERS:
         return False
-    return PathFinder.find_spec(f"mobula.{name}", [os.path.join(_DROP_IN, *parts[:-1])]) is not None
+    return name in _frameworks.ALIASES or PathFinder.find_spec(f"mobula.{name}", [os.path.join(_DROP_IN, *parts[:-1])]) is not None
 
 
 class _Finder(MetaPathFinder):
     """Answers for what is not Mobula's, and leaves the rest to the drop-in's finder."""
 
-    def __init__(self, found: wheel.Wheel) -> None:
+    def __init__(self, found: _wheel.Wheel) -> None:
         self._wheel = found
 
     def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
-        if fullname in _NATIVE:
+        if fullname in _hook.NATIVE_MODULES:
             raise _mixture(fullname)
         name = fullname.removeprefix("mobula.")
         if not name.startswith("ray.") or _is_mobulas(name):
@@ -75,7 +79,18 @@ class _Finder(MetaPathFinder):
         """Has ``importlib.metadata`` tell the wheel's version instead of the drop-in's."""
         if context.name != "ray":
             return ()
-        return PathFinder.find_distributions(type(context)(name="ray", path=[os.path.dirname(self._wheel.root)]))
+        from importlib.metadata import MetadataPathFinder  # The backport importlib_metadata may delete the method of PathFinder.
+
+        return MetadataPathFinder().find_distributions(type(context)(name="ray", path=[os.path.dirname(self._wheel.root)]))
+
+
+class _WithoutWheel(MetaPathFinder):
+    """Refuses the libraries in a worker that has no Ray, although its driver has. A program that uses only the core still works there."""
+
+    def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> None:
+        package, _, name = fullname.rpartition(".")
+        if package in ("ray", "mobula.ray") and name in _hook.LIBRARIES:
+            _wheel.installed()
 
 
 class _Replacement(Loader):
@@ -95,7 +110,7 @@ class _Source(SourceFileLoader):
             super().exec_module(module)
         except ImportError as error:
             if (error.name or "").startswith("mobula") and not hasattr(error, "__notes__"):  # Python's own "cannot import name"
-                error.add_note(wheel.installed().lacks("That name"))
+                error.add_note(_wheel.installed().lacks("That name"))
             raise
         for path, value in names.CHANGED.get(self.name, {}).items():
             owner, _, name = path.rpartition(".")

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable, Mapping, Sequence
-from types import SimpleNamespace
 from typing import Any, NoReturn
 
 import cloudpickle
 
 from mobula._calls.options import UNITS
 from mobula._session.process import process
-from mobula.ray import _frameworks, _hook
-from mobula.ray._bridge import cluster, loopback, series, streams, wheel, worker
+from mobula.ray import _commands, _frameworks, _hook
+from mobula.ray._bridge import cluster, loopback, series, streams, worker
 
 Names = Mapping[str, object]
 
@@ -72,7 +71,7 @@ REPLACED: dict[str, Names] = {
     },
     "ray._private.grpc_utils": {"create_grpc_server_with_interceptors": loopback.server, "init_grpc_channel": loopback.channel},
     "ray.scripts.scripts": _frameworks.MODULES["ray.scripts.scripts"],
-    "ray.util.client": {"ray": SimpleNamespace(is_connected=_always(False))},
+    "ray.util.client": _frameworks.MODULES["ray.util.client"],
     "ray.util.client.common": {"ClientObjectRef": _unusable("ray.util.client.common.ClientObjectRef")},
 }
 """Modules of the wheel that are not loaded, with all that they have instead."""
@@ -82,6 +81,7 @@ CHANGED: dict[str, Names] = {
     "ray._private.accelerators.tpu": {"_get_tpu_metadata": _always(None)},  # it would ask a cloud's metadata address
     "ray.serve._private.config": {"ReplicaConfig._validate_max_replicas_per_node": _refuse_replica_limit},
     "ray.serve._private.default_impl": {"add_grpc_address": loopback.add_port},
+    "ray.serve.scripts": {"cli": _commands.serve},
 }
 """Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this machine unasked."""
 
@@ -91,11 +91,13 @@ _ADDED: dict[str, Names] = {
     "ray._common": {"__getattr__": lambda name: _hook.fall_back(f"ray._common.{name}")},
     "ray._common.network_utils": {"get_all_interfaces_ip": _always(loopback.HOST), "node_ip_address_from_perspective": _always(loopback.HOST)},
     "ray._private.internal_api": {
+        "free": _always(None),  # Before 2.59, Data may free a block early. Dropping its last ref frees it too.
         "get_local_ongoing_lineage_reconstruction_tasks": list,
         # For two lines of statistics, which Data leaves out when these raise.
         "get_memory_info_reply": _unusable("ray._private.internal_api.get_memory_info_reply"),
         "get_state_from_address": _unusable("ray._private.internal_api.get_state_from_address"),
     },
+    "ray._private.services": {"get_ray_jars_dir": _unusable("ray._private.services.get_ray_jars_dir")},
     "ray._private.state": {"state": cluster.GlobalState()},
     "ray._private.worker": {
         "Node": worker.Node,
@@ -120,7 +122,10 @@ _ADDED: dict[str, Names] = {
         "time_weighted_average_cython": series.average,
     },
     "ray.cloudpickle": {"dumps_debug": cloudpickle.dumps},
-    "ray.experimental.internal_kv": {"internal_kv_get_gcs_client": _frameworks.internal_kv_get_gcs_client},
+    "ray.experimental.internal_kv": {
+        "internal_kv_get_gcs_client": _frameworks.internal_kv_get_gcs_client,
+        "_pin_runtime_env_uri": _unusable("ray.experimental.internal_kv._pin_runtime_env_uri"),
+    },
     "ray.experimental.tqdm_ray": {"RAY_TQDM_MAGIC": "__ray_tqdm_magic_token__"},
     "ray.util": {"PublicAPI": _public_api},
     "ray.util.pdb": _NO_DEBUGGER,
@@ -132,10 +137,10 @@ _ADDED: dict[str, Names] = {
 """Names that Mobula's modules have in a process that uses the bridge."""
 
 
-def add_to_mobula(found: wheel.Wheel) -> None:
+def add_to_mobula() -> None:
     """Gives Mobula's modules and classes what the libraries expect of Ray's."""
     for module, names in _ADDED.items():
         vars(importlib.import_module(module)).update(names)
-    vars(importlib.import_module("ray")).update(__version__=found.version, state=importlib.import_module("ray._private.state"))
+    vars(importlib.import_module("ray")).update(state=importlib.import_module("ray._private.state"))
     streams.install()
     worker.install()

@@ -18,8 +18,8 @@ from mobula._calls.refs import _deliver
 from mobula._program import global_worker as core
 from mobula._values.pickling import reduce_bytecode
 from mobula.ray._bridge.cluster import GcsClient
-from mobula.ray._bridge.wheel import Partial
 from mobula.ray._private import state
+from mobula.ray._wheel import Partial
 
 _reducers = cast(dict[type, object], cloudpickle.Pickler.dispatch_table)
 

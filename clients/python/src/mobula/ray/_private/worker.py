@@ -16,6 +16,10 @@ LOCAL_MODE = 2
 def __getattr__(name: str) -> Any:
     if name == "_global_node":
         return Node() if global_worker.connected else None
+    if name in ("BaseContext", "RayContext"):
+        from mobula._program.init import Context
+
+        return Context
     if name.startswith("_") or not hasattr(mobula, name):
         raise AttributeError(_hook.missing(f"ray._private.worker.{name}"), name=name)
     return getattr(mobula, name)

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from mobula.util import *  # noqa: F403
 
 _SUBMODULES = frozenset({
-    "accelerators", "actor_pool", "annotations", "check_serialize", "collective", "dask", "debug", "joblib", "metrics", "multiprocessing",
-    "pdb", "queue", "rpdb", "scheduling_strategies", "serialization", "sgd", "state", "tracing",
+    "accelerators", "actor_pool", "annotations", "check_serialize", "collective", "dask", "debug", "helpers", "joblib", "metrics",
+    "multiprocessing", "pdb", "queue", "rpdb", "scheduling_strategies", "serialization", "sgd", "state", "tracing",
 })  # fmt: skip
 _ELSEWHERE = {
     "as_completed": "mobula.ray.util.helpers",
@@ -37,7 +37,13 @@ class _Util(ModuleType):
     """The package itself: the name placement_group is the function of the module of that name, as in Ray, however it is imported."""
 
     def __getattr__(self, name: str) -> object:
+        if name == "__all__":
+            return sorted({*_lookup(name), *_ELSEWHERE, "accelerators", "pdb"})
         return _lookup(name)
+
+    def __dir__(self) -> list[str]:
+        # Tools read every name of the list, so it has no module that needs another package.
+        return sorted({*vars(self), *_lookup("__all__"), *_ELSEWHERE, *_SUBMODULES - {"dask", "joblib", "sgd"}})
 
     def __setattr__(self, name: str, value: object) -> None:
         if name == "placement_group" and isinstance(value, ModuleType):

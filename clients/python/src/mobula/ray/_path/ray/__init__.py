@@ -3,10 +3,16 @@
 The runner puts the directory above this package into PYTHONPATH, which subprocesses and multiprocessing's children inherit.
 """
 
+import importlib
+import os
 import sys
 
-from mobula.ray import _hook
+del sys.modules["ray"]  # Another module takes the place of this one.
+if os.environ.get("MOBULA_RAY") == "0":
+    _here = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
+    sys.path[:] = [entry for entry in sys.path if os.path.realpath(entry) != _here]
+    importlib.import_module("ray")
+else:
+    from mobula.ray import _choice
 
-del sys.modules["ray"]  # this module has done its part when the hook is there
-_hook.install()
-sys.modules["ray"] = sys.modules["mobula.ray"]
+    sys.modules["ray"] = _choice.activate()

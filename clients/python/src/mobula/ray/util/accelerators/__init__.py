@@ -63,3 +63,5 @@ NVIDIA_A100_80G = "A100-80G"
 NVIDIA_TESLA_A100 = NVIDIA_A100  # the old name
 MOBILINT_ARIES = "MOBILINT_ARIES"
 MOBILINT_REGULUS = "MOBILINT_REGULUS"
+
+__all__ = [name for name in dir() if name[0].isupper()]
