@@ -125,7 +125,7 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients test_gvisor.py test_lease_versions.py test_node_limits.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients switch test_gvisor.py test_lease_versions.py test_node_limits.py test_random_programs.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
@@ -140,7 +140,18 @@ hypothesis-test: python ## Run the property tests of the Python client with new 
 	@$(call pytest-in,.venv) $(PARALLEL) -m hypothesis --hypothesis-profile=random $(CORE_ONLY)
 
 libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the long tests of a library. % is data, train, tune, serve, rl or bridge.
-	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/$*
+	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/$* -k 'not test_library_works'
+
+bridge-test-%: python .venv-libraries/built ## Run Ray's own libraries, in the releases that start with %, such as 2.5 or 2.61.
+	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/bridge -k 'test_library_works and $*'
+
+.PHONY: switch-test
+switch-test: python ## Install and remove mobula-ray beside Ray in every order, with pip and uv. It needs the git history.
+	@$(call pytest-in,.venv) -m slow tests/switch --ignore tests/switch/test_packages.py
+
+.PHONY: switch-packages-test
+switch-packages-test: python ## Run packages from PyPI with mobula-ray beside the Ray that they require.
+	@$(call pytest-in,.venv) -m slow tests/switch/test_packages.py
 
 .PHONY: third-party-test
 third-party-test: python ## Run packages from PyPI that are written for Ray.
