@@ -88,6 +88,7 @@ nav:
       - start/install-release.md
       - start/first-program.md
       - start/ray-program.md
+      - switch.md
       - start/first-cluster.md
       - start/serve-a-model.md
   - Concepts:
