@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import urllib.request
+from pathlib import Path
 
 import psutil
 import ray
@@ -11,22 +12,18 @@ from ray import serve
 from ray._common.test_utils import wait_for_condition
 
 api = FastAPI()
+gate = Path("gate").absolute()  # It is a file, because a call would reach only one of the replicas.
 
 
 @serve.deployment(autoscaling_config={"max_replicas": 2, "target_ongoing_requests": 1, "upscale_delay_s": 0})
 class Divider:
-    def __init__(self):
-        self.open = asyncio.Event()
-
     async def __call__(self, x):
         return 12 // x
 
     async def held(self):
-        await self.open.wait()
+        while not gate.exists():
+            await asyncio.sleep(0.05)
         return 6
-
-    async def set_open(self, is_open):
-        (self.open.set if is_open else self.open.clear)()
 
     async def count(self, n):
         for i in range(n):
@@ -73,11 +70,13 @@ assert list(divider.options(stream=True).count.remote(3)) == [0, 1, 2]
 
 held = divider.held.remote()
 assert raises(TimeoutError, lambda: held.result(timeout_s=0.1))
+if ray.__version__ < "2.60":  # These releases wait for the answer before they return its ref.
+    gate.touch()
 passed_on = ray.remote(lambda x: x + 1).remote(held._to_object_ref_sync())
-divider.set_open.remote(True).result()
+gate.touch()
 assert (ray.get(passed_on), held.result()) == (7, 6)
 
-divider.set_open.remote(False).result()
+gate.unlink()
 load = [divider.held.remote() for _ in range(4)]
 wait_for_condition(lambda: serve.status().applications["default"].deployments["Divider"].replica_states.get("RUNNING") == 2, timeout=180)
 for response in load:
