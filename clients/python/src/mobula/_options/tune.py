@@ -48,7 +48,7 @@ TABLE = Table(
         },
         "Trainable.reset_config": {"new_config": Tested("test_each_trial_has_a_fresh_process_unless_they_are_reused")},
         "Trainable.save": {"checkpoint_dir": Tested("test_every_hook_of_a_trainable_is_called")},
-        "flatten_dict": {"delimiter prevent_delimiter flatten_list": Tested("test_nested_configurations_are_flattened_and_merged")},
+        "flatten_dict": {"dt nested delimiter prevent_delimiter flatten_list": Tested("test_nested_configurations_are_flattened_and_merged")},
         "OptunaSearch.add_evaluated_point": {"error pruned intermediate_values": Tested("test_known_results_enter_a_study_and_are_saved")},
         "with_parameters": {
             "trainable": Tested("test_a_trainable_can_be_given_by_keyword_and_can_be_an_actor"),

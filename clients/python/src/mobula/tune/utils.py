@@ -17,11 +17,20 @@ def date_str() -> str:
     return time.strftime("%Y-%m-%d_%H-%M-%S")
 
 
-def flatten_dict(dt: Mapping[str, object], delimiter: str = "/", prevent_delimiter: bool = False, flatten_list: bool = False) -> Metrics:
-    """Returns the values of nested dicts by their paths.
+def flatten_dict(
+    dt: Mapping[str, object] | None = None,
+    delimiter: str = "/",
+    prevent_delimiter: bool = False,
+    flatten_list: bool = False,
+    *,
+    nested: Mapping[str, object] | None = None,
+) -> Metrics:
+    """Returns the values of nested dicts by their paths. ``nested`` is the former name of ``dt``.
 
     With ``flatten_list``, the indexes of lists count as keys. With ``prevent_delimiter``, a key that contains the delimiter is a ValueError.
     """
+    if (dt := nested if dt is None else dt) is None:
+        raise TypeError("flatten_dict needs a dict")
     flat: Metrics = {}
     for key, value in dt.items():
         if prevent_delimiter and delimiter in str(key):

@@ -12,7 +12,7 @@ from mobula.tune.utils import flatten_dict, merge_dicts
 
 def test_nested_configurations_are_flattened_and_merged():
     nested = {"a": {"b/c": [1, {"d": 2}]}}
-    assert flatten_dict(nested) == {"a/b/c": [1, {"d": 2}]}
+    assert flatten_dict(dt=nested) == flatten_dict(nested=nested) == {"a/b/c": [1, {"d": 2}]}
     assert flatten_dict(nested, delimiter=".", flatten_list=True) == {"a.b/c.0": 1, "a.b/c.1.d": 2}
     with pytest.raises(ValueError, match="b/c"):
         flatten_dict(nested, prevent_delimiter=True)
