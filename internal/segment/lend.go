@@ -28,6 +28,8 @@ func (l *Loan) Bytes() []byte { return l.bytes }
 
 // lender hands out addresses. The zero lender is ready.
 type lender struct {
+	pageBytes uint64 // replaces the machine's page size in tests
+
 	mu      sync.Mutex // guards the fields below
 	regions []region   // the last is in use
 	used    uint64     // bytes of all regions

@@ -24,13 +24,24 @@ func reserve(n uint64) (unsafe.Pointer, error) {
 	return p, nil
 }
 
+// pagesOf widens a block to the machine's pages, which may be longer than PageBytes. It returns the bytes before the block, and the whole length.
+func (l *lender) pagesOf(offset, size uint64) (lead uint64, n uintptr) {
+	page := l.pageBytes
+	if page == 0 {
+		page = uint64(os.Getpagesize())
+	}
+	lead = offset % page
+	return lead, uintptr((lead + size + page - 1) &^ (page - 1))
+}
+
 // lend moves the pages of a block to an address of their own.
 func (l *lender) lend(mp *mapping, b Block) ([]byte, error) {
 	bench, err := mp.lending()
 	if err != nil {
 		return nil, err
 	}
-	from, n := unsafe.Add(bench, b.Offset), uintptr(RoundUp(b.Size))
+	lead, n := l.pagesOf(b.Offset, b.Size)
+	from := unsafe.Add(bench, b.Offset-lead)
 	to, err := l.address(uint64(n), from)
 	if err != nil {
 		return nil, err
@@ -39,16 +50,17 @@ func (l *lender) lend(mp *mapping, b Block) ([]byte, error) {
 		// The address may be free for others now. Nobody was told of it, and it is never touched again.
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err)), mp.closeBench())
 	}
-	return unsafe.Slice((*byte)(to), b.Size), nil
+	return unsafe.Slice((*byte)(unsafe.Add(to, lead)), b.Size), nil
 }
 
 // takeBack moves the pages of a loan to the bench and makes its address inaccessible for ever.
 func (l *lender) takeBack(mp *mapping, offset uint64, lent []byte) error {
-	at, n := unsafe.Pointer(unsafe.SliceData(lent)), uintptr(RoundUp(uint64(len(lent))))
+	lead, n := l.pagesOf(offset, uint64(len(lent)))
+	at := unsafe.Add(unsafe.Pointer(unsafe.SliceData(lent)), -int(lead))
 	mp.benchMu.Lock()
 	if mp.bench != nil {
 		// What was faulted in meanwhile at the bench, for another loan of the same object, gives way.
-		if _, err := unix.MremapPtr(at, n, unsafe.Add(mp.bench, offset), n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
+		if _, err := unix.MremapPtr(at, n, unsafe.Add(mp.bench, offset-lead), n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
 			mp.bench, mp.noBench = nil, true // it may have a hole now, which is not ours any more
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"sync"
 	"testing"
+	"unsafe"
 )
 
 // faults reports whether f touches memory that it may not touch.
@@ -114,5 +115,31 @@ func TestLoanOutlivesItsSegment(t *testing.T) {
 	must(t, l.End())
 	if _, err := m.Lend(Block{1, 0, 1}); !errors.Is(err, ErrUnknownSegment) {
 		t.Errorf("lend from a segment that is gone: %v", err)
+	}
+}
+
+func TestLoansUseWholePagesOfTheMachine(t *testing.T) {
+	t.Parallel()
+	const length, page = 1 << 20, 64 << 10
+	m, s := mapped(t, length)
+	pattern(s.data, length)
+	m.lender.pageBytes = page
+	blocks := []Block{{1, PageBytes, 1}, {1, 2 * PageBytes, page}, {1, page + 2*PageBytes, 100_000}, {1, length - PageBytes, PageBytes}}
+	var loans []*Loan
+	for _, b := range blocks {
+		loans = append(loans, lend(t, m, b))
+	}
+	for i, b := range blocks { // Neighbours share a page, which must outlast the end of the other loan.
+		lent, region := loans[i].Bytes(), m.lender.regions[0]
+		if at := uint64(uintptr(unsafe.Pointer(&lent[0])) - uintptr(region.base)); at%page != b.Offset%page || region.next%page != 0 {
+			t.Errorf("block %v is lent at %#x of %#x bytes", b, at, region.next)
+		}
+		if !bytes.Equal(lent, s.data[b.Offset:b.End()]) {
+			t.Errorf("block %v has other bytes when it is lent", b)
+		}
+		must(t, loans[i].End())
+		if !faults(t, m, func() { _ = bytes.Clone(lent[len(lent)-1:]) }) {
+			t.Errorf("block %v can be read after its loan", b)
+		}
 	}
 }

@@ -162,7 +162,7 @@ def split(start: int, length: int, work: Callable[[int, int], object]) -> None:
     if length < _SPLIT:
         work(start, length)
         return
-    half = length // 2 // PAGE * PAGE
+    half = length // 2 // mmap.PAGESIZE * mmap.PAGESIZE  # madvise needs the machine's pages, which may be longer than PAGE
     errors: list[BaseException] = []
 
     def second() -> None:
