@@ -242,7 +242,7 @@ func TestMistakesAndOutagesAreExplained(t *testing.T) {
 func TestItWorksBelowAPrefix(t *testing.T) {
 	t.Parallel()
 	access := open(t, dashboardconfig.Settings{})
-	v := visit(t, access.URL+"/user/ann/proxy")
+	v := visit(t, access.URL+"/user/ann/api/ray")
 	v.want(200, `id="app"`, "/", "")
 	script := v.want(200, appScript, "/app.js", "")
 	v.want(304, "", "/app.js", "", "If-None-Match: "+script.header.Get("ETag"))

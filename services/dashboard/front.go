@@ -46,7 +46,7 @@ func withWarning(warning string, next http.Handler) http.Handler {
 	const app = `<div id="app">`
 	index := strings.Replace(indexHTML, app, `<p role="alert"><mark>`+html.EscapeString(warning)+`</mark></p>`+app, 1)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, name := path.Split(r.URL.Path); r.Method != http.MethodGet || name != "" && name != "index.html" || strings.Contains(r.URL.Path, "/api/") {
+		if _, name := path.Split(r.URL.Path); r.Method != http.MethodGet || name != "" && name != "index.html" || apiIndex(r.URL.Path) >= 0 {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path"
 	"strconv"
 	"strings"
 	"sync"
@@ -136,10 +137,27 @@ func newAccess(host string, port int, at *net.TCPAddr, encrypted bool) Access {
 // route sends a request to the API or to the pages. It ignores a path prefix, in case a proxy passes its own prefix on.
 func route(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if i := strings.LastIndex(r.URL.Path, "/api/"); i >= 0 {
+		if i := apiIndex(r.URL.Path); i >= 0 {
 			http.StripPrefix(r.URL.Path[:i], api).ServeHTTP(w, r)
 		} else {
 			serveAsset(w, r)
 		}
 	})
+}
+
+// apiIndex returns where the route of the API begins in a path, or -1 if the path names a page. A prefix may contain "/api/" too.
+func apiIndex(urlPath string) int {
+	i := strings.LastIndex(urlPath, "/api/")
+	if i < 0 {
+		return -1
+	}
+	switch first, _, _ := strings.Cut(urlPath[i+len("/api/"):], "/"); first {
+	case "jobs", "packages", "records", "report", "rpc", "serve", "tokens", "v0": // A client of an unknown route must not get the index page.
+		return i
+	}
+	switch _, name := path.Split(urlPath); name {
+	case "", "index.html", "app.js", "app.css":
+		return -1
+	}
+	return i
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path"
 	"strings"
 	"sync"
 	"time"
@@ -43,10 +44,13 @@ func serveDrivers(address string, config *tls.Config, routes http.Handler, log *
 	p := &driverPort{listener: listener}
 	p.http = http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if id, ok := strings.CutPrefix(withRoutePath(r).URL.Path, httproute.DriversPath); !ok || strings.ContainsAny(id, "/.") || r.Method != http.MethodGet {
+			dir, id := path.Split(strings.TrimSuffix(r.URL.Path, "/"))
+			if !strings.HasSuffix(dir, httproute.DriversPath) || id == "" || strings.Contains(id, ".") || r.Method != http.MethodGet {
 				http.Error(w, "Not Found: this port serves only Mobula's remote drivers.", http.StatusNotFound)
 				return
 			}
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = httproute.DriversPath+id, "" // The prefix must not select another route.
 			routes.ServeHTTP(w, r)
 		}),
 		ReadTimeout: driverRequestTimeout, WriteTimeout: driverRequestTimeout, MaxHeaderBytes: 16 << 10,

@@ -373,7 +373,10 @@ func TestDisabledAuthenticationWarnsAndStillChecksTheHost(t *testing.T) {
 func TestARequestIsNeverRedirected(t *testing.T) {
 	t.Parallel()
 	n := open(t)
-	for path, says := range map[string]string{"/api/things/": "[]", "/prefix/api/things/a": "[a]", "/api/things/a%2Fb/": "[a/b]"} {
+	for path, says := range map[string]string{
+		"/api/things/": "[]", "/prefix/api/things/a": "[a]", "/api/things/a%2Fb/": "[a/b]",
+		"/api/ray/api/things/a": "[a]", "/api/api/things/api/": "[api]", "/x/api/y/api/things/%2Fapi%2Fthings": "[/api/things]",
+	} {
 		n.want(200, says, "GET "+path, bearer(clusterSecret))
 	}
 	n.want(404, "", "PUT /api/things", bearer(clusterSecret))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 
@@ -54,28 +55,35 @@ func (rt *router) add(routes []httproute.Route) error {
 
 // ServeHTTP implements http.Handler.
 func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	routed := withRoutePath(r)
-	// The mux also has handlers of its own, for redirects and unknown routes.
-	if h, _ := rt.mux.Handler(routed); isMounted(h) {
+	if routed := rt.find(r); routed != nil {
 		rt.mux.ServeHTTP(w, routed)
 	} else {
 		rt.pages.ServeHTTP(w, r)
 	}
 }
 
-func isMounted(h http.Handler) bool {
-	_, ok := h.(*mounted)
-	return ok
-}
+// prefixesMax limits how often one path is looked up.
+const prefixesMax = 8
 
-// withRoutePath returns a request whose path has no final slash, and no prefix that a proxy may have passed on.
-func withRoutePath(r *http.Request) *http.Request {
-	trim := func(path string) string { return strings.TrimSuffix(path[max(0, strings.Index(path, "/api/")):], "/") }
-	url := *r.URL
-	url.Path, url.RawPath = trim(url.Path), trim(url.RawPath)
-	routed := *r
-	routed.URL = &url
-	return &routed
+// find returns the request with the path of its route, or nil if there is no such route. That path has no final slash, and no prefix that a
+// proxy may have passed on. Both a prefix and a route's parameters may contain "/api/", so the longest path that is a route is used.
+func (rt *router) find(r *http.Request) *http.Request {
+	path := strings.TrimSuffix(r.URL.EscapedPath(), "/")
+	for range prefixesMax {
+		i := strings.Index(path, "/api/")
+		if i < 0 {
+			break
+		}
+		routed, address := *r, *r.URL
+		routed.URL, address.RawPath = &address, path[i:]
+		address.Path, _ = url.PathUnescape(address.RawPath) // EscapedPath returns a valid encoding.
+		h, _ := rt.mux.Handler(&routed)
+		if _, ok := h.(*mounted); ok { // The mux also has handlers of its own, for redirects and unknown routes.
+			return &routed
+		}
+		path = path[i+1:]
+	}
+	return nil
 }
 
 func (rt *router) serveRoute(w http.ResponseWriter, r *http.Request, route httproute.Route) {
