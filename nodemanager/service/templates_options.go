@@ -80,7 +80,7 @@ const envVarMax = 128<<10 - 2
 func invalidEnv(env map[string]string) string {
 	for name, value := range env {
 		switch {
-		case len(name)+len(value) > envVarMax:
+		case len(name)+len(value) > envVarMax && name != envRuntime: // See splitRuntimeEnv.
 			return fmt.Sprintf("environment variable %s has %d bytes; the system's limit is %d, including the name", name, len(value), envVarMax)
 		case name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(value, 0):
 			return fmt.Sprintf("environment variable %q is malformed", name)

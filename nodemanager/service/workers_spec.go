@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
@@ -94,10 +95,23 @@ func (wt *workerTable) workerEnv(j *job, isolated bool, env string) map[string]s
 	maps.Copy(vars, j.workers.envs[env])
 	r := j.runtimeOf(env)
 	r.setVariables(vars)
+	splitRuntimeEnv(vars)
 	if _, set := vars[envThreads]; !set && os.Getenv(envThreads) == "" && workerLanguage(j, env) == mobulav1.Language_LANGUAGE_PYTHON {
 		vars[envThreads], vars[envOwnThreads] = "1", "1"
 	}
 	return vars
+}
+
+// splitRuntimeEnv continues a runtime environment that is too long for one variable in further variables, which a Python worker joins again.
+func splitRuntimeEnv(vars map[string]string) {
+	for name, part := envRuntime, 1; len(name)+len(vars[name]) > envVarMax; part++ {
+		next, text, cut := envRuntime+"_PART_"+strconv.Itoa(part), vars[name], envVarMax-len(name)
+		for i := 1; i < utf8.UTFMax && !utf8.RuneStart(text[cut]); i++ {
+			cut--
+		}
+		vars[name], vars[next] = text[:cut], text[cut:]
+		name = next
+	}
 }
 
 // prestartFirst starts a job's first worker before it is needed, if the job can have one.

@@ -16,13 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
-const (
-	// requestBytesMax limits the body of a submission. Its entrypoint and its runtime environment must each fit into the 128 KiB that Linux
-	// allows for an argument or a variable.
-	requestBytesMax = 64 << 10
-	// uploadTimeout limits an upload. The largest package needs 170 kB/s.
-	uploadTimeout = 10 * time.Minute
-)
+// uploadTimeout limits an upload. The largest package needs 170 kB/s.
+const uploadTimeout = 10 * time.Minute
 
 // Routes implements httproute.Service. Ray's client builds the answers to submit, stop, delete and logs from all their keys, so a further key
 // would break it.
@@ -114,8 +109,11 @@ func (s *service) find(r *http.Request) (_ submission.Stored, driver *submission
 
 func (s *service) serveSubmit(w http.ResponseWriter, r *http.Request) error {
 	var request submission.Request
-	if !httproute.ReadJSON(w, r, requestBytesMax, &request) {
+	if !httproute.ReadJSON(w, r, submission.RequestBytesMax, &request) {
 		return nil
+	}
+	if err := request.CheckSize(); err != nil {
+		return refuse(http.StatusRequestEntityTooLarge, "%v", err)
 	}
 	request.SubmissionID, request.JobID = cmp.Or(request.SubmissionID, request.JobID, "raysubmit_"+rand.Text()[:16]), ""
 	if err := request.Check(); err != nil {

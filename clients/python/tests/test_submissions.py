@@ -325,6 +325,7 @@ def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end
         ({"entrypoint": "true", "runtime_env": {"workingdir": "gcs://a.zip"}}, 400, "did you mean working_dir"),
         ({"entrypoint": "true", "entrypoint_label_selector": {"zone": "in(a"}}, 400, "entrypoint_label_selector"),
         ({"entrypoint": "x" * 100_000}, 413, "larger than 64 KiB"),
+        ({"entrypoint": "true", "runtime_env": {"pip": [">" * 200_000]}}, 413, "larger than 768 KiB"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -491,7 +492,8 @@ print("driver", sys.prefix)
 def test_packages_are_installed_for_the_entrypoint_and_for_its_tasks(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
     client = client_of(head)
-    pip = {"packages": [wheel(tmp_path, "installed")], "pip_install_options": ["--no-index"]}
+    skipped = [f"absent{i} ; sys_platform == '{'x' * 7000}'" for i in range(100)]  # too long for a variable, like a list with hashes
+    pip = {"packages": [*skipped, wheel(tmp_path, "installed")], "pip_install_options": ["--no-index"]}
     log = output_of(client, f"python -c {shlex.quote(PACKAGES_PROGRAM)}", runtime_env={"pip": pip, "py_modules": [wheel(tmp_path, "wheeled")]})
     same_environment = log.partition("driver ")[2].split()[0].replace(str(head.directory), str(member.directory))
     assert same_environment.startswith(f"{member.directory}-cache/") and f"result installed wheeled {same_environment}\n" in log

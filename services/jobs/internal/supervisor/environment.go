@@ -123,7 +123,10 @@ func stopSettings(vars map[string]string) (syscall.Signal, time.Duration, error)
 	return 0, 0, fmt.Errorf("RAY_JOB_STOP_WAIT_TIME_S is %.40q, but must be from 0 to %v seconds", text, stopGraceMax.Seconds())
 }
 
-// jobConfig returns the value of envConfig.
+// configBytesMax leaves room for the name of envConfig in the 128 KiB that Linux allows for a variable.
+const configBytesMax = 128<<10 - 2 - len(envConfig)
+
+// jobConfig returns the value of envConfig. If the packages do not fit, the value names a file that has them too.
 func (s *supervisor) jobConfig(given submission.RuntimeEnv, env submission.Environment) (string, error) {
 	local, err := replaceURIs(given, env, func(_ int, name string) (string, error) { return s.packagePath(name), nil })
 	if err != nil {
@@ -132,7 +135,14 @@ func (s *supervisor) jobConfig(given submission.RuntimeEnv, env submission.Envir
 	metadata := map[string]string{"job_submission_id": s.spec.ID, "job_name": s.spec.ID}
 	maps.Copy(metadata, s.spec.Metadata)
 	text, err := json.Marshal(map[string]any{"runtime_env": local, "metadata": metadata})
-	return string(text), err
+	if err != nil || len(text) <= configBytesMax {
+		return string(text), err
+	}
+	path := filepath.Join(s.root, "job_config.json")
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		return "", err
+	}
+	return submission.PlainJSON(map[string]any{"runtime_env": local.WithoutPackages(), "metadata": metadata, "runtime_env_file": path})
 }
 
 // workingDirIndex is the index with which replaceURIs names the working directory.

@@ -19,7 +19,11 @@ def _submitted() -> dict[str, Any]:
         return {}
     import json
 
-    return {name: value for name, value in json.loads(os.environ[_CONFIG])["runtime_env"].items() if value is not None}
+    config = json.loads(os.environ[_CONFIG])
+    if path := config.get("runtime_env_file"):  # The packages did not fit into the variable.
+        with open(path, "rb") as file:
+            config = json.load(file)
+    return {name: value for name, value in config["runtime_env"].items() if value is not None}
 
 
 def merge_environment(own: Mapping[str, Any] | None) -> Mapping[str, Any] | None:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from mobula._runtime_env.prepare import VERSION, SetupError, installer_variables, prepare
-from mobula._runtime_env.send import UV_PROJECT, VARIABLE
+from mobula._runtime_env.send import UV_PROJECT, received
 from mobula._runtime_env.worker import PATH, USES
 
 if TYPE_CHECKING:
@@ -66,7 +65,7 @@ def main() -> NoReturn:
     options = sys.orig_argv[1 : sys.orig_argv.index("-m")] if "-m" in sys.orig_argv else ["-P"]
     command: list[str] = []
     try:
-        env = json.loads(os.environ.get(VARIABLE) or "{}")
+        env = received()
         if UV_PROJECT in env and USES not in os.environ and not env.get("conda"):
             _enter_project(env, options)
         command, directory, path, uses, variables = prepare(env)

@@ -14,6 +14,9 @@ from mobula._session.process import process
 VARIABLE = "MOBULA_RUNTIME_ENV"
 """The variable that carries the environment of a worker."""
 
+PART = VARIABLE + "_PART_"
+"""With a number from 1, the variables that continue an environment that is too long for one."""
+
 HOOK = "_setup_hook"
 """The field with a setup hook that is a function: its pickle, in base64."""
 
@@ -23,6 +26,14 @@ UV_PROJECT = "_uv_project"
 _INSTALLERS = frozenset({"conda", "pip", "uv"})
 _HOOK_MAX = 64 << 10
 _KEEP = 10 << 30
+
+
+def received() -> dict[str, Any]:
+    """Returns the environment that the node has given to this process."""
+    text, part = os.environ.get(VARIABLE) or "{}", 1
+    while more := os.environ.get(f"{PART}{part}"):
+        text, part = text + more, part + 1
+    return dict(json.JSONDecoder().raw_decode(text.lstrip())[0])  # Further parts may be inherited from whoever has started the node.
 
 
 def merge(parent: Mapping[str, Any], child: Mapping[str, Any]) -> dict[str, Any]:

@@ -22,4 +22,5 @@ def for_any_node(variables: Mapping[str, str]) -> dict[str, str]:
     if "MOBULA_PROCESS" in variables and process.worker is not None:  # a copy of the whole environment, not a choice of devices
         own = process.worker.device_variables()
         variables = {name: value for name, value in variables.items() if own.get(name) != value}
+    variables = {name: value for name, value in variables.items() if not name.startswith("MOBULA_RUNTIME_ENV_PART_")}
     return {name: cluster_address(value) if name in _ADDRESSES else value for name, value in variables.items() if name not in _OF_ONE_PROCESS}

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import json
 import os
 import sys
 from collections.abc import Mapping
 from typing import Any
 
-from mobula._runtime_env.send import HOOK, VARIABLE
+from mobula._runtime_env.send import HOOK, VARIABLE, received
 from mobula._session.process import process
 
 PATH = "MOBULA_RUNTIME_PATH"
@@ -22,12 +21,11 @@ USES = "MOBULA_RUNTIME_USES"
 
 def enter() -> None:
     """Makes a worker one of its environment: the directories that it uses, what its own tasks inherit. Called once, before user code."""
-    text = os.environ.get(VARIABLE)
-    if text is None:
+    if VARIABLE not in os.environ:
         return
     from mobula._runtime_env import snapshot
 
-    env = json.loads(text)
+    env = received()
     process.info["runtime_env"] = env
     for path in _list(os.environ.pop(USES, "")):
         with contextlib.suppress(OSError):
