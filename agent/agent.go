@@ -4,6 +4,7 @@
 // Each node has its own directory:
 //
 //	pid            the process that uses the directory; locked while the process runs
+//	host           the name of the machine on which the node ran last; only on a durable node
 //	token          the secret for drivers and tools, created at every start
 //	node.sock      the socket on which drivers open sessions
 //	api.sock       the gRPC socket for the state of the node and for the control plane
@@ -385,6 +386,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		a.cluster.Configure(&cfg)
 	}
 	cfg.CollectHandles = true
+	cfg.CheckMachine = newMachineCheck(a.cfg.Dir, spillDir).problems
 	cfg.OfferTools = func(tools service.Tools) { a.tools.Store(&tools) }
 	a.node, err = service.New(cfg)
 	return err

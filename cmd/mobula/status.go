@@ -118,6 +118,9 @@ func printStatus(w io.Writer, s *mobulav1.GetStatusResponse) error {
 	if node.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
 		add("draining", "%s", node.GetDrainReason())
 	}
+	for _, p := range s.GetNode().GetProblems() {
+		add("problem", "it %s", p.GetMessage())
+	}
 	add("jobs", "%d running", s.GetJobs())
 	add("tasks", "%d waiting, %d queued, %d running", tasks.GetWaiting(), tasks.GetQueued(), tasks.GetRunning())
 	add("actors", "%d", s.GetActors())

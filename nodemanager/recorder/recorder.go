@@ -61,6 +61,7 @@ type Recorder struct {
 	waiters   []flushWaiter
 	dropped   uint64 // the number of commands that Note has dropped since the last warning
 	lastError string // why the last attempt to send the current batch failed; empty if none has failed
+	diskFull  bool   // that failure was a full disk
 }
 
 // entry is a queued command and its callback, which may be nil.
@@ -119,6 +120,9 @@ func (r *Recorder) Committed() uint64 { return r.committed }
 
 // Available reports whether the control plane answers and the queue has room.
 func (r *Recorder) Available() bool { return r.lastError == "" && len(r.queue) < queueMax }
+
+// DiskFull reports whether commands wait because the control plane's disk is full.
+func (r *Recorder) DiskFull() bool { return r.diskFull }
 
 // TimeoutError returns the error for an operation that timed out while it waited for the control plane.
 func (r *Recorder) TimeoutError() *mobulav1.ErrorValue {
@@ -247,7 +251,7 @@ func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.Err
 		case retryable(err):
 			r.log.Warn("control plane does not answer; trying again", "error", err, "commands", len(batch))
 			r.loop.Lock()
-			r.lastError = status.Convert(err).Message()
+			r.lastError, r.diskFull = status.Convert(err).Message(), isDiskFull(err)
 			r.loop.Unlock()
 			retry.Wait(r.ctx)
 			continue
@@ -262,7 +266,7 @@ func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.Err
 
 // finish delivers the outcome of a batch to its callbacks, and then wakes the calls of Flush that waited for it.
 func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
-	r.lastError = ""
+	r.lastError, r.diskFull = "", false
 	if r.dropped > 0 {
 		r.log.Warn("the queue for the control plane was full, so its listings are incomplete", "dropped", r.dropped)
 		r.dropped = 0
@@ -287,6 +291,15 @@ func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, fail
 		close(w.reached)
 		return true
 	})
+}
+
+func isDiskFull(err error) bool {
+	for _, detail := range status.Convert(err).Details() {
+		if e, ok := detail.(*mobulav1.ErrorValue); ok && e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK {
+			return true
+		}
+	}
+	return false
 }
 
 // retryable reports whether the same batch may succeed later.

@@ -52,6 +52,8 @@ type Config struct {
 	GPUVariable string
 	// GPUMonitor measures the load of the node's GPUs. If it is nil, that load is not measured.
 	GPUMonitor GPUMonitor
+	// CheckMachine returns the current problems of the machine. It is called every few seconds, without the lock. It may be nil.
+	CheckMachine func() []*mobulav1.NodeProblem
 	// Scheduler holds the scheduler's limits; zero fields have defaults.
 	Scheduler scheduler.Config
 	// Labels are what label selectors match.

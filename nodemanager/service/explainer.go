@@ -20,14 +20,15 @@ import (
 // explain, onQuery, waitGraph and runSearch take the node's lock. All other methods need it.
 type explainer struct {
 	*shared
-	loop    *eventLoop
-	fanout  *stateapi.Peers
-	running *runningTasks
-	jobs    *jobTable
-	objects *objectTable
-	envs    *envBuilder
-	actors  *actorTable
-	remote  *remoteObjects
+	loop     *eventLoop
+	fanout   *stateapi.Peers
+	running  *runningTasks
+	jobs     *jobTable
+	problems *problemBoard
+	objects  *objectTable
+	envs     *envBuilder
+	actors   *actorTable
+	remote   *remoteObjects
 
 	checkScheduled bool // a call of checkLongWaits is scheduled
 	searching      bool // a search through the cluster is running
@@ -68,6 +69,9 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
 		return fmt.Sprintf("%s: waits for actor %s, which is %v, with %d calls waiting and %d at its process", where, t.actor(), t.actor().State(), t.actor().Waiting(), len(t.actor().InFlight()))
 	default:
+		if unreachable, _ := ex.problems.unreachableFor(t.tmpl); unreachable != "" {
+			return fmt.Sprintf("%s: %v; %s", where, ex.explainQueued(t), unreachable)
+		}
 		return fmt.Sprintf("%s: %v", where, ex.explainQueued(t))
 	}
 }

@@ -65,7 +65,9 @@ func (ex *explainer) reasonOf(t *task) mobulav1.WaitReason {
 // task.
 func (ex *explainer) whyQueued(t *task) (mobulav1.WaitReason, string) {
 	e := ex.sched.Explain(&t.Sched, ex.loop.now())
-	switch {
+	switch unreachable, all := ex.problems.unreachableFor(t.tmpl); {
+	case e.Unplaceable && all:
+		return mobulav1.WaitReason_WAIT_REASON_UNREACHABLE, unreachable
 	case e.Closed:
 		return mobulav1.WaitReason_WAIT_REASON_PLACEMENT_GROUP, "its placement group does not have its resources yet"
 	case e.Unplaceable && t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() != nil:

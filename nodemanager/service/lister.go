@@ -36,6 +36,7 @@ type lister struct {
 	events    *eventLog
 	activity  *activityRecorder
 	jobs      *jobTable
+	problems  *problemBoard
 	workers   *workerTable
 	actors    *actorTable
 	locations *locationTracker
@@ -149,6 +150,7 @@ func (ls *lister) nodeRow() *mobulav1.NodeInfo {
 		},
 	}
 	info.Store.SentBytes, info.Store.ReceivedBytes = ls.locations.traffic()
+	info.Problems = ls.problems.all()
 	for _, name := range slices.Sorted(maps.Keys(ls.labels)) {
 		info.Record.Labels = append(info.Record.Labels, &mobulav1.NodeLabel{Name: name, Value: ls.labels[name]})
 	}

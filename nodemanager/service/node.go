@@ -38,6 +38,7 @@ type Node struct {
 	events         *eventLog
 	tracing        *taskTracer
 	jobs           *jobTable
+	problems       *problemBoard
 	overflow       *overflowStore
 	storage        *storeDriver
 	queries        *queryServer
@@ -54,6 +55,7 @@ type Node struct {
 	streams        *streamRouter
 	actors         *actorTable
 	peers          *peerLinks
+	reachability   *reachabilityProber
 	shipper        *codeShipper
 	groupSearch    *groupSearch
 	locations      *locationTracker
@@ -138,11 +140,13 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		n.loop.goBackground(n.runControlEffects)
 		n.loop.goBackground(n.usage.run)
 		n.loop.goBackground(n.limitWarner.run)
+		n.loop.goBackground(n.problems.run)
 		if n.cfg.GPUMonitor != nil {
 			n.loop.goBackground(func() { n.usage.watchGPUs(pool) })
 		}
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)
+			n.loop.goBackground(n.reachability.run)
 			n.loop.goBackground(n.detachedGroups.run)
 		} else if n.cfg.Persistent {
 			n.loop.goBackground(n.durable.claimAllOwnerless)

@@ -152,7 +152,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
 	defer cancel()
-	nc, err := pl.cfg.Network.Dial(ctx, l.node, l.address, ProtocolSession)
+	nc, err := dialPeer(ctx, pl.shared, l.node, l.address, ProtocolSession)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -315,10 +316,17 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	return nil
 }
 
+// acceptPause is the pause before a node that has run out of open files accepts again.
+const acceptPause = 100 * time.Millisecond
+
 // acceptDrivers serves drivers that connect to the listener until it is closed.
 func (ss *sessionServer) acceptDrivers(l net.Listener) error {
 	for {
 		nc, err := l.Accept()
+		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) { // The driver stays in the socket's queue until a file is closed.
+			time.Sleep(acceptPause)
+			continue
+		}
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
 				return nil

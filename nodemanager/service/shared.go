@@ -38,6 +38,8 @@ type shared struct {
 	started time.Time
 	ctx     context.Context // cancelled when the node closes, which stops background work
 
+	dialFailures chan id.Node // the peers to which a connection has failed, for reachabilityProber
+
 	dir       *ownership.Directory // which objects exist, and who holds them
 	sched     *scheduler.Scheduler // which task runs next, and in which worker
 	lifecycle *lifecycle.Machine   // retries, restarts, and the order of an actor's calls
@@ -154,7 +156,7 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	cfg.StoreBytes = store.Stats().CapacityBytes
 	return &shared{
 		cfg: cfg, id: cfg.NodeID, log: cfg.Logger, tracer: cfg.Tracer, cpus: max(1, cfg.CPUs), labels: nodeLabels(cfg), ctx: ctx, started: time.Now(),
-		limits: limits, dir: ownership.New(newSeed()), sched: sched, resources: set, store: store,
+		limits: limits, dir: ownership.New(newSeed()), sched: sched, resources: set, store: store, dialFailures: make(chan id.Node, suspectsMax),
 		lifecycle: lifecycle.New(lifecycle.Config{
 			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
 		}),
@@ -174,7 +176,7 @@ func (sh *shared) transferClient(node id.Node, address string) *transfer.Client 
 
 func (sh *shared) transferClientWith(node id.Node, address string, cfg transfer.Config) *transfer.Client {
 	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
-		return sh.cfg.Network.Dial(ctx, node, address, ProtocolBulk)
+		return dialPeer(ctx, sh, node, address, ProtocolBulk)
 	}, cfg)
 }
 
@@ -184,6 +186,6 @@ func (sh *shared) stateDialer() stateapi.Dialer {
 		return nil
 	}
 	return func(ctx context.Context, node id.Node, address string) (net.Conn, error) {
-		return sh.cfg.Network.Dial(ctx, node, address, ProtocolState)
+		return dialPeer(ctx, sh, node, address, ProtocolState)
 	}
 }

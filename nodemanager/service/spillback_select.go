@@ -44,6 +44,8 @@ type selectionBackoff struct {
 	next     int64 // when the control plane may be asked again
 	misses   int   // consecutive searches that found no new node
 	noneCan  bool  // the latest answer has named no node that could ever run the tasks
+
+	candidates []id.Node // the peers that the latest answer has named
 }
 
 // selectNodes asks the control plane for nodes with free capacity for a template, and connects the job to those that it does not use yet.
@@ -96,6 +98,9 @@ func (sb *spillback) onNodesSelected(t *template, tasks int, rooms []*mobulav1.R
 		if node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId()); err == nil && node != sb.id {
 			candidates = append(candidates, node)
 		}
+	}
+	if answered {
+		t.routing.selection.candidates = candidates
 	}
 	if answered && len(t.routing.targets) == 0 && sb.failIfRefused(t, candidates) {
 		return

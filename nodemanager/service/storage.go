@@ -27,6 +27,7 @@ import (
 type storeDriver struct {
 	*shared
 	loop     *eventLoop
+	problems *problemBoard
 	overflow *overflowStore
 
 	locations  pullerSession

@@ -27,8 +27,9 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.events = &eventLog{shared: n.shared, loop: n.loop, recent: activity.NewRing[*mobulav1.EventInfo](eventsMax)}
 	n.tracing = &taskTracer{shared: n.shared, loop: n.loop}
 	n.jobs = &jobTable{shared: n.shared, events: n.events, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
+	n.problems = &problemBoard{shared: n.shared, loop: n.loop, recorder: n.recorder, events: n.events, jobs: n.jobs}
 	n.overflow = &overflowStore{shared: n.shared, loop: n.loop, jobs: n.jobs, places: make(map[*ownership.Value]batchPlace)}
-	n.storage = &storeDriver{shared: n.shared, loop: n.loop, overflow: n.overflow, reads: make(map[id.Object][]func())}
+	n.storage = &storeDriver{shared: n.shared, problems: n.problems, loop: n.loop, overflow: n.overflow, reads: make(map[id.Object][]func())}
 	n.queries = &queryServer{shared: n.shared, loop: n.loop, recorder: n.recorder}
 	n.answers = &answerPacer{shared: n.shared, loop: n.loop, overflow: n.overflow}
 	n.objects = &objectTable{shared: n.shared, loop: n.loop, overflow: n.overflow, storage: n.storage, answers: n.answers}
@@ -43,6 +44,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.streams = &streamRouter{shared: n.shared, loop: n.loop, running: n.running, storage: n.storage, objects: n.objects, workers: n.workers}
 	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
 	n.peers = &peerLinks{shared: n.shared, loop: n.loop, storage: n.storage, jobs: n.jobs, unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient)}
+	n.reachability = &reachabilityProber{shared: n.shared, loop: n.loop, problems: n.problems, peers: n.peers, suspects: make(map[id.Node]bool)}
 	n.shipper = &codeShipper{shared: n.shared, loop: n.loop, artifacts: n.artifacts, queries: n.queries, peers: n.peers}
 	n.groupSearch = &groupSearch{shared: n.shared, loop: n.loop, jobs: n.jobs, fanout: n.fanout, peers: n.peers}
 	n.locations = &locationTracker{shared: n.shared, loop: n.loop, objects: n.objects, peers: n.peers, byID: make(map[id.Object]*trackedValue), downloads: make(map[*pull]struct{})}
@@ -65,8 +67,8 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
 	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
 	n.drainer = &drainer{shared: n.shared, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
-	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
-	n.lister = &lister{shared: n.shared, events: n.events, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
+	n.explainer = &explainer{shared: n.shared, problems: n.problems, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
+	n.lister = &lister{shared: n.shared, problems: n.problems, events: n.events, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
 	n.reporter = &activityReporter{shared: n.shared, loop: n.loop, history: n.history, activity: n.activity, jobs: n.jobs, workers: n.workers, usage: n.usage, envs: n.envs, actors: n.actors, spillback: n.spillback, groups: n.groups, explainer: n.explainer, lister: n.lister}
 	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, actors: n.actors, remote: n.remote, lister: n.lister}
 	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}

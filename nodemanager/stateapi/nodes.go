@@ -130,7 +130,7 @@ func (n *Node) completeNodes(ctx context.Context, rows []*mobulav1.NodeInfo, clo
 		own := cmp.Or(resp.GetNode(), new(mobulav1.NodeInfo))
 		row.Resources, row.Store, row.Queued = own.Resources, own.Store, own.Queued
 		row.Busy, row.Drivers, row.Attempts = own.Busy, own.Drivers, own.Attempts
-		row.MetricsPort, row.ListingLimit = own.MetricsPort, own.ListingLimit
+		row.MetricsPort, row.ListingLimit, row.Problems = own.MetricsPort, own.ListingLimit, own.Problems
 		if clocks {
 			row.ClockAheadNs, err = p.clockAhead(ctx)
 		}

@@ -40,6 +40,7 @@ func (s *Server) nodeFigures(ctx context.Context) (*exposition.Page, error) {
 	}
 	page := exposition.New(label{Name: sessionLabel, Value: "session_" + hex.EncodeToString(session)})
 	addStatus(page, status)
+	addProblems(page, status.GetNode().GetProblems())
 	s.machine.addTo(page, time.Now())
 	tasks, err := s.cfg.Node.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{})
 	if err != nil {
@@ -81,6 +82,20 @@ func addStatus(page *exposition.Page, r *mobulav1.GetStatusResponse) {
 	}
 	page.Gauge("ray_running_jobs", "Programs that are connected, or whose work is still running.", float64(r.GetJobs()))
 	page.Gauge("ray_component_rss_bytes", "Memory of the node manager in bytes, without the object store.", float64(r.GetResidentBytes()), label{Name: "Component", Value: "raylet"})
+}
+
+// addProblems counts the node's current problems. Each kind always has a series, so that an alert can tell 0 from a failed scrape.
+func addProblems(page *exposition.Page, problems []*mobulav1.NodeProblem) {
+	counts := make(map[mobulav1.EventKind]float64)
+	for _, p := range problems {
+		counts[p.GetKind()]++
+	}
+	for _, kind := range []mobulav1.EventKind{
+		mobulav1.EventKind_EVENT_KIND_DISK_FULL, mobulav1.EventKind_EVENT_KIND_OPEN_FILES, mobulav1.EventKind_EVENT_KIND_PEER_UNREACHABLE,
+	} {
+		page.Gauge("ray_node_problems", "Current problems of the node's machine or network, by kind.", counts[kind],
+			label{Name: "Kind", Value: strings.TrimPrefix(kind.String(), "EVENT_KIND_")})
+	}
 }
 
 // rayState returns Ray's name for the state of a task.

@@ -12,7 +12,7 @@ import Id from "./Id.svelte";
 import Meter from "./Meter.svelte";
 import Status from "./Status.svelte";
 
-const { node, usage }: { node: NodeInfoJson; usage: NodeUsageJson | undefined } = $props();
+const { node, usage, troubled }: { node: NodeInfoJson; usage: NodeUsageJson | undefined; troubled: NodeInfoJson[] } = $props();
 const source = useSource();
 const record = $derived(node.record ?? {});
 const nodeId = $derived(record.ref?.nodeId ?? "");
@@ -50,12 +50,17 @@ const gauges = $derived.by(() => {
 async function drain(): Promise<void> {
   held = (await source.call("Drain", { nodeId, force, reason: "a user of the dashboard asked for it" })).held ?? [];
 }
+
+const problems = $derived(troubled.find((other) => other.record?.ref?.nodeId === record.ref?.nodeId)?.problems?.slice(0, 3) ?? []);
+const unreached = $derived(
+  record.status === "NODE_STATUS_DEAD" ? [] : troubled.filter((other) => other.problems?.some(({ peerId }) => peerId === record.ref?.nodeId)),
+);
 </script>
 
 <article class="stack tight" aria-label="Node {nodeName(node)}">
   <header class="row">
     <b><Id kind="node" id={nodeId} /></b>
-    <Status of={isSilent(node) ? "silent" : record.status} />
+    <Status of={isSilent(node) ? "silent" : unreached.length ? "unreachable" : record.status} />
     {#if record.status !== "NODE_STATUS_DEAD"}
       <span class="push">
         <Action label="Drain" question="Drain node {nodeName(node)}?" run={drain}>
@@ -70,6 +75,8 @@ async function drain(): Promise<void> {
     <p class="wrap">It has been dead since {time(record.endedUnixNs)}: {record.cause?.message || record.drainReason}</p>
   {:else}
     {#if isSilent(node)}<p class="warn">It has sent no heartbeat for {duration(node.heardNs)}.</p>{/if}
+    {#if unreached[0]}<p class="warn">Node {nodeName(unreached[0])} cannot reach it at {record.address}.</p>{/if}
+    {#each problems as problem (problem.message)}<p class="warn">It {problem.message}</p>{/each}
     {#if record.status === "NODE_STATUS_DRAINING" && held.length}<p class="warn">When the drain began, it still had {held.join(", ")}.</p>{/if}
     <dl>
       {#each gauges as { name, used, total, format, color }}

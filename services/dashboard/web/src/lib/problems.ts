@@ -33,6 +33,13 @@ const SILENT_NS = 3e9;
 /** A node that was shut down or drained is no problem. */
 const ORDERLY = ["CAUSE_KIND_EXITED", "CAUSE_KIND_DRAINED"];
 
+/** The titles of the problems that a node reports about its machine and its network. */
+const CONDITIONS: Record<string, string> = {
+  EVENT_KIND_PEER_UNREACHABLE: "Unreachable node",
+  EVENT_KIND_DISK_FULL: "Full disk",
+  EVENT_KIND_OPEN_FILES: "Too many open files",
+};
+
 export function isSilent(node: NodeInfoJson): boolean {
   return node.record?.status !== "NODE_STATUS_DEAD" && num(node.heardNs) > SILENT_NS;
 }
@@ -150,7 +157,10 @@ function* nodeEvents(evidence: Evidence): Generator<Problem> {
     const { kind, nodeId, jobId, message, unixNs } = events[0] ?? {};
     const memory = { text: "See what holds memory.", href: href("memory") };
     const predicate = period(message?.replace(/^node/, ""));
-    if (kind === "EVENT_KIND_OUT_OF_MEMORY") {
+    const title = CONDITIONS[kind ?? ""];
+    if (title) {
+      yield { severity: "bad", title, unixNs: num(unixNs), sentence: ["Node ", node(nodeId), predicate] };
+    } else if (kind === "EVENT_KIND_OUT_OF_MEMORY") {
       const killed = events.length > 1 ? `${count(events.length)} workers, the latest of ` : "a worker of ";
       const sentence = ["Node ", node(nodeId), ` has killed ${killed}`, job(evidence, jobId), ", because its machine was short of memory."];
       yield { severity: "bad", title: "Out of memory", unixNs: num(unixNs), sentence };

@@ -24,6 +24,8 @@ const FIRST_TILES = 24;
 
 const source = useSource();
 const nodes = query("ListNodes", () => ({}));
+// This call waits for the nodes that do not answer, so the tiles do not depend on it.
+const reports = query("ListNodes", () => ({ ...CLUSTER, withoutClocks: true }), { every: 5 });
 const usage = usageQuery(() => ({ workers: true, byMinute: route.param("span") === "day" }));
 const workers = query("ListWorkers", () => CLUSTER, { every: 2 });
 const waiting = query("GetWaiting", () => CLUSTER, { every: 2 });
@@ -41,6 +43,7 @@ const tiles = $derived(
 const measured = $derived(new Map(usage.data?.nodes?.flatMap((node) => node.workers ?? []).map((worker) => [worker.workerId, worker])));
 const measure = (worker: WorkerInfoJson, of: "cpusUsed" | "memoryBytes") =>
   measured.has(worker.workerId) ? num(measured.get(worker.workerId)?.[of]) : undefined;
+const troubled = $derived(reports.data?.nodes?.filter((node) => node.problems?.length) ?? []);
 let allTiles = $state(false);
 
 function bundles({ info }: PlacementGroupRowJson): string {
@@ -76,7 +79,7 @@ function bundles({ info }: PlacementGroupRowJson): string {
     {#snippet children(list)}
       <div class="tiles">
         {#each allTiles ? tiles : tiles.slice(0, FIRST_TILES) as node (`${node.record?.ref?.nodeId} ${node.record?.ref?.epoch}`)}
-          <NodeTile {node} usage={usage.data?.nodes?.find((row) => row.nodeId === node.record?.ref?.nodeId)} />
+          <NodeTile {troubled} {node} usage={usage.data?.nodes?.find((row) => row.nodeId === node.record?.ref?.nodeId)} />
         {:else}
           <p class="muted">No node matches.</p>
         {/each}

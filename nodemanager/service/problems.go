@@ -1,0 +1,149 @@
+package service
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+const (
+	// problemChecks is how many checks must miss a problem of the machine before it is over. A node at a limit often frees a little for a moment.
+	problemChecks = 5
+	// problemRepeat is how often a lasting problem becomes an event again, so that it stays among the recent events.
+	problemRepeat = 5 * time.Minute
+)
+
+// problemBoard keeps the node's current problems: a full disk, too few open files, and peers that it cannot reach. Each becomes an event, a
+// part of the node's row in the state API, and a warning to the drivers of the node's jobs.
+//
+// Invariant: a job is warned once about each kind of problem, and once about each peer. run takes the node's lock; the other methods need it.
+type problemBoard struct {
+	*shared
+	loop     *eventLoop
+	recorder *recorder.Recorder
+	events   *eventLog
+	jobs     *jobTable
+
+	current []*problem // one for each kind and peer
+}
+
+// problem is an entry of the board.
+type problem struct {
+	info      *mobulav1.NodeProblem // never changes, because rows share it
+	missed    int                   // the checks since it was last seen
+	nextEvent int64
+}
+
+// run checks the machine until the node closes.
+func (pb *problemBoard) run() {
+	for everyCheck(pb.shared) {
+		var found []*mobulav1.NodeProblem
+		if pb.cfg.CheckMachine != nil {
+			found = pb.cfg.CheckMachine()
+		}
+		pb.loop.locked(func() { pb.check(found) })
+	}
+}
+
+// everyCheck waits until the next check is due. It returns false when the node closes.
+func everyCheck(sh *shared) bool {
+	select {
+	case <-sh.ctx.Done():
+		return false
+	case <-time.After(sh.limits.waitCheck):
+		return true
+	}
+}
+
+// check records the problems that the machine has now, forgets those that are over, and tells new jobs about the others.
+func (pb *problemBoard) check(found []*mobulav1.NodeProblem) {
+	for _, info := range found {
+		pb.report(info)
+	}
+	if pb.recorder.DiskFull() { // The server may have no job, and so no driver to warn.
+		pb.report(&mobulav1.NodeProblem{
+			Kind:    mobulav1.EventKind_EVENT_KIND_DISK_FULL,
+			Message: "cannot write to the control plane, because a server has a full disk. Free some space in the servers' directories.",
+		})
+	}
+	for i := len(pb.current) - 1; i >= 0; i-- {
+		p := pb.current[i]
+		if p.missed++; p.missed > problemChecks && p.info.GetPeerId() == nil {
+			pb.resolve(p.info.GetKind(), nil)
+		} else {
+			pb.announce(p)
+		}
+	}
+}
+
+// report notes that the node has a problem now. A problem with a peer lasts until it is resolved.
+func (pb *problemBoard) report(info *mobulav1.NodeProblem) {
+	if i := pb.index(info.GetKind(), info.GetPeerId()); i >= 0 {
+		pb.current[i].missed = 0
+		return
+	}
+	info.SinceUnixNs = pb.wall(pb.loop.now())
+	p := &problem{info: info}
+	pb.current = append(pb.current, p)
+	pb.log.Warn("the node has a problem", "problem", info.GetMessage())
+	pb.announce(p)
+}
+
+// announce adds the event of a problem if it is due, and warns the jobs that do not know of the problem yet.
+func (pb *problemBoard) announce(p *problem) {
+	if now := pb.loop.now(); now >= p.nextEvent {
+		p.nextEvent = now + int64(problemRepeat)
+		pb.events.addNodeWarning(p.info.GetKind(), "node "+p.info.GetMessage())
+	}
+	key := p.info.GetKind().String() + string(p.info.GetPeerId())
+	for _, j := range pb.jobs.all() {
+		if j.driver != nil && !j.Ended() && j.firstWarning(key) {
+			pb.jobs.tellDriver(j, fmt.Sprintf("node %v on %s %s", pb.id, pb.cfg.Hostname, p.info.GetMessage()))
+		}
+	}
+}
+
+// resolve forgets a problem, if the node has it.
+func (pb *problemBoard) resolve(kind mobulav1.EventKind, peer []byte) {
+	if i := pb.index(kind, peer); i >= 0 {
+		pb.log.Info("a problem of the node is over", "problem", pb.current[i].info.GetMessage())
+		pb.current = append(pb.current[:i], pb.current[i+1:]...)
+	}
+}
+
+func (pb *problemBoard) index(kind mobulav1.EventKind, peer []byte) int {
+	for i, p := range pb.current {
+		if p.info.GetKind() == kind && bytes.Equal(p.info.GetPeerId(), peer) {
+			return i
+		}
+	}
+	return -1
+}
+
+// all returns the current problems, the oldest first. The caller must not change them.
+func (pb *problemBoard) all() (infos []*mobulav1.NodeProblem) {
+	for _, p := range pb.current {
+		infos = append(infos, p.info)
+	}
+	return infos
+}
+
+// unreachableFor describes one unreachable peer that could run a template's tasks, or returns "". all is true if no such peer is reachable.
+func (pb *problemBoard) unreachableFor(t *template) (text string, all bool) {
+	peers := t.routing.targets
+	if len(peers) == 0 {
+		peers = t.routing.selection.candidates
+	}
+	all = len(peers) > 0
+	for _, node := range peers {
+		if i := pb.index(mobulav1.EventKind_EVENT_KIND_PEER_UNREACHABLE, node[:]); i >= 0 {
+			text = "its node " + pb.current[i].info.GetMessage()
+		} else {
+			all = false
+		}
+	}
+	return text, all
+}
