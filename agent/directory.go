@@ -20,6 +20,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/internal/file"
 	"github.com/mobula-dev/mobula/internal/descriptor"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/registry"
 )
 
 // The files in a node's directory. The package comment describes them.
@@ -54,6 +55,11 @@ func (e *LockedError) Error() string {
 	holder := "another process"
 	if e.PID != 0 {
 		holder = fmt.Sprintf("process %d", e.PID)
+	}
+	if own, err := os.Hostname(); err == nil {
+		if host := registry.HostOf(e.Dir); host != "" && host != own {
+			holder += " on " + host
+		}
 	}
 	return fmt.Sprintf("a node is already running there: %s has locked the directory", holder)
 }
@@ -221,7 +227,11 @@ func readPID(f *os.File) int {
 	return pid
 }
 
-// Holder reports whether an agent has locked a directory, and returns its process id. The pid is 0 if it is not known.
+// LockPath returns the file that an agent locks in its directory.
+func LockPath(dir string) string { return filepath.Join(dir, pidName) }
+
+// Holder reports whether an agent has locked a directory, and returns its process id. The pid is 0 if it is not known. It may be a pid of
+// another machine, so send signals only with package lockholder.
 func Holder(dir string) (pid int, held bool, err error) {
 	f, err := os.OpenFile(filepath.Join(dir, pidName), os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -256,6 +266,9 @@ func (d *directory) prepare(durable bool) error {
 		_, _ = rand.Read(d.node[:]) // never fails: crypto/rand ends the process instead
 		d.epoch = 1
 		return nil
+	}
+	if err := registry.RecordHost(d.path); err != nil {
+		return fmt.Errorf("record the host's name: %w", err)
 	}
 	return d.identify()
 }

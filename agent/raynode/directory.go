@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/internal/lockholder"
 	"github.com/mobula-dev/mobula/internal/registry"
 )
 
@@ -25,6 +26,8 @@ const (
 	keptDirs = 5
 	// killTimeout is how long a killed process may take to exit, and exitPoll how often that is checked.
 	killTimeout, exitPoll = 30 * time.Second, 10 * time.Millisecond
+	// exitingMax is how long a lock may outlast the descriptors of a process that exits.
+	exitingMax = 3 * time.Second
 )
 
 // NewDir creates the directory of a node below parent. If parent is empty, it uses RAY_TMPDIR or the system's temporary directory. No two
@@ -135,19 +138,19 @@ func StopDir(ctx context.Context, dir string, grace time.Duration) (ran bool, er
 func signalHolder(ctx context.Context, dir string, signal unix.Signal, timeout time.Duration) (sent bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
+	for began := time.Now(); ; {
 		switch pid, held, err := holder(dir); {
 		case errors.Is(err, os.ErrNotExist):
 			return sent, nil
 		case err != nil || !held:
 			return sent, err
 		case pid <= 0:
-			return sent, errors.New("its process is in another container")
+			return sent, lockholder.ErrElsewhere
 		case !sent:
-			if err := unix.Kill(pid, signal); err != nil && !errors.Is(err, unix.ESRCH) {
-				return false, fmt.Errorf("signal process %d: %w", pid, err)
+			err := lockholder.Signal(filepath.Join(dir, lockName), pid, signal)
+			if sent = err == nil; !sent && (!errors.Is(err, lockholder.ErrElsewhere) || time.Since(began) > exitingMax) {
+				return false, err
 			}
-			sent = true
 		}
 		select {
 		case <-time.After(exitPoll):

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,6 +28,15 @@ func defaultDir() (string, error) {
 		return "", fmt.Errorf("find a directory for the node: %w; name one with --dir", err)
 	}
 	return dir, nil
+}
+
+// sharedHomeNote returns a paragraph for a node in its host's default directory, if the default directory of earlier versions has data too.
+func sharedHomeNote(dir string) string {
+	old := filepath.Dir(dir)
+	if own, err := defaultDir(); err != nil || own != dir || !registry.HasNode(old) {
+		return ""
+	}
+	return fmt.Sprintf("This node uses %s. The data in %s was last used on %s.\n\n", dir, old, cmp.Or(registry.HostOf(old), "an unknown host"))
 }
 
 // defaultDataDir returns where the node in the default directory stores large files, because a runtime directory is often small and in

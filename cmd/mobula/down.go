@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/lockholder"
+	"github.com/mobula-dev/mobula/internal/registry"
 )
 
 const (
@@ -67,8 +70,8 @@ func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error
 		if pid == 0 {
 			return fmt.Errorf("the node does not answer, and its process is not known: %w", err)
 		}
-		if err := syscall.Kill(pid, syscall.SIGINT); err != nil && !errors.Is(err, syscall.ESRCH) { // SIGTERM may start a drain.
-			return fmt.Errorf("stop process %d: %w", pid, err)
+		if err := signalNode(cmd.Context(), dir, pid, syscall.SIGINT); err != nil { // SIGTERM may start a drain.
+			return err
 		}
 	}
 	err = awaitEnd(ctx, dir)
@@ -76,8 +79,8 @@ func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error
 		if !force || pid == 0 {
 			return fmt.Errorf("process %d did not stop in time; %q kills it", pid, "mobula down --force")
 		}
-		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("kill process %d: %w", pid, err)
+		if err := signalNode(cmd.Context(), dir, pid, syscall.SIGKILL); err != nil {
+			return err
 		}
 		killed, cancel := context.WithTimeout(cmd.Context(), shutdownTimeout)
 		defer cancel()
@@ -88,6 +91,20 @@ func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the node in %s has stopped\n", dir)
 	return err
+}
+
+// signalNode sends a signal to the node in a directory, unless that node runs elsewhere.
+func signalNode(ctx context.Context, dir string, pid int, signal syscall.Signal) error {
+	err := lockholder.Signal(agent.LockPath(dir), pid, signal)
+	if !errors.Is(err, lockholder.ErrElsewhere) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
+	defer cancel()
+	if awaitEnd(ctx, dir) == nil { // The node was exiting.
+		return nil
+	}
+	return fmt.Errorf("stop the node in %s: %w: run this command on %s", dir, err, cmp.Or(registry.HostOf(dir), "that machine"))
 }
 
 // shutdown asks the node to stop.

@@ -121,18 +121,6 @@ func (r *Registration) Close() {
 	}
 }
 
-// DefaultDir returns the directory of a node that is started without one.
-func DefaultDir() (string, error) {
-	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
-		return filepath.Join(dir, "mobula"), nil
-	}
-	dir, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
-	}
-	return filepath.Join(dir, "mobula"), nil
-}
-
 // StateDir returns the user's directory for lasting files of this machine, or "" if there is none. Machines may share a home directory, so the path
 // contains the host name.
 func StateDir() string {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mobula-dev/mobula/internal/descriptor"
+	"github.com/mobula-dev/mobula/internal/lockholder"
 	"github.com/mobula-dev/mobula/services/autoscaler/decision"
 )
 
@@ -121,8 +122,8 @@ func (p *localProvider) stop(ctx context.Context, e entry, signal unix.Signal) b
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return false
 		}
-		if !sent && e.PID > 0 {
-			_ = unix.Kill(e.PID, signal) // The lock tells whether that has worked.
+		if !sent {
+			_ = lockholder.Signal(p.logPath(e.Name), e.PID, signal) // The lock tells whether that has worked.
 		}
 		time.Sleep(exitPoll)
 	}

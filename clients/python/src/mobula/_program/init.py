@@ -199,24 +199,17 @@ def auto_init() -> None:
 process.open = auto_init
 
 
-def default_directory() -> str:
-    """Returns the directory of a node that ``mobula up`` started without naming one."""
-    runtime = os.environ.get("XDG_RUNTIME_DIR")
-    if runtime:
-        return os.path.join(runtime, "mobula")
-    return os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mobula")
-
-
 def _find(address: str | None) -> str | None:
     """Returns the directory of the node to join, or None if a node must be started. Raises ConnectionError if the requested node is not found."""
-    from mobula._program import lookup, remote
+    from mobula._program import default_node, lookup, remote
 
     address = remote.chosen_address(address)
     if address == "local":
         return None
     if address in (None, "auto"):
-        directory, has_ray_start = default_directory(), any(map(_answers, lookup.ray_start_directories()))
-        if _answers(directory) and not (has_ray_start and os.environ.get("SLURM_JOB_ID")):  # A Slurm job's own node comes first.
+        directory = next(filter(_answers, default_node.directories()), None)
+        has_ray_start = any(map(_answers, lookup.ray_start_directories()))
+        if directory and not (has_ray_start and os.environ.get("SLURM_JOB_ID")):  # A Slurm job's own node comes first.
             return directory
         return lookup.look_up("auto", long_running=address is None) if address or has_ray_start else None
     assert address is not None
