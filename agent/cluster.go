@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"google.golang.org/grpc"
 
@@ -48,6 +49,8 @@ type Cluster interface {
 	Serve(node *service.Node, state *stateapi.Server, hasLeader bool)
 	// JoinInfo returns the address and token with which other nodes can join, or nil. Any goroutine may call it.
 	JoinInfo() *Join
+	// Warnings returns what the user should know about the node's address, as sentences. Any goroutine may call it.
+	Warnings() []string
 	// MayLeave returns an error if the cluster cannot continue without this node. Any goroutine may call it.
 	MayLeave(context.Context) error
 	// StopHeartbeats stops the heartbeats, and reports whether the node has already lost its cluster.
@@ -139,6 +142,17 @@ func (a *Agent) JoinCommand() string {
 		return ""
 	}
 	return fmt.Sprintf("mobula join %s --token %s", join.Address, join.Token)
+}
+
+// Warnings returns the paragraphs that a command should print when the node has started. It is usually empty.
+func (a *Agent) Warnings() string {
+	var text strings.Builder
+	if a.cluster != nil {
+		for _, warning := range a.cluster.Warnings() {
+			text.WriteString("Warning: " + warning + "\n\n")
+		}
+	}
+	return text.String()
 }
 
 // refOf identifies the node and its current epoch.

@@ -71,6 +71,7 @@ type cluster struct {
 	news        chan struct{}                      // signals that the list of servers has changed
 
 	registration *registry.Registration // may be nil
+	warnings     []string               // about the node's address
 
 	served  chan struct{} // closed when the three below are set
 	node    *service.Node
@@ -124,7 +125,7 @@ func (c *cluster) openMember(ctx context.Context, control string) error {
 		return err
 	}
 	c.known, c.lease = addresses{Joined: c.cfg.Join.Address}, firstLease(c.lease, c.cfg.Lease)
-	return c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.via.String())))
+	return listenAndCheck(ctx, c)
 }
 
 // listen opens the cluster port. If no port is given, a server prefers the port that it used before its restart.
@@ -134,12 +135,20 @@ func (c *cluster) listen(ctx context.Context, where string) error {
 		return fmt.Errorf("listen for other nodes: %w", err)
 	}
 	place.AnyPort = c.cfg.AnyPort
+	name, loopback := place.Host, ownNameOnLoopback(place.Host)
+	if loopback != "" { // Other machines know this one by that name, and local programs will still dial the loopback address.
+		place.Host = ""
+	}
 	last, _ := transport.ParseListenAddress(c.known.Listen) // If this fails, no port is preferred.
 	if c.listener, err = place.Listen(ctx, last.First); err != nil {
 		return fmt.Errorf("listen for other nodes: %w", err)
 	}
 	if c.address, err = transport.Advertised(c.listener.Addr(), c.cfg.Advertise, c.via); err != nil {
 		return fmt.Errorf("choose the address to advertise: %w", err)
+	}
+	if loopback != "" {
+		c.warn(fmt.Sprintf("The name %s resolves to %s here, which other machines cannot reach. So this node listens on all addresses, and advertises %s.",
+			name, loopback, c.address))
 	}
 	return nil
 }

@@ -146,6 +146,9 @@ func (c *cluster) joinAt(ctx context.Context, address string, with credential) e
 // enlist turns the directory of a node that has joined into that of a server. It writes the authority last, because that file marks a
 // server.
 func (c *cluster) enlist(ctx context.Context, token authority.Token, control string) error {
+	if err := listenAndCheck(ctx, c); err != nil {
+		return err
+	}
 	conn, err := c.connect(c.firstServer)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +58,7 @@ func (c *cluster) openServer(ctx context.Context, cfg replica.Config) (err error
 		return err
 	}
 	if c.listener == nil { // An initial server listens while it waits for the others.
-		if err := c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.known.Listen))); err != nil {
+		if err := listenAsServer(ctx, c); err != nil {
 			return err
 		}
 	}

@@ -119,7 +119,7 @@ func (o *upOptions) flags(cmd *cobra.Command) {
 	o.dashboard.nodeFlags(cmd)
 	termination.AddDrainFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "directory of the node (default: $XDG_RUNTIME_DIR/mobula, or else mobula in the user's cache directory)")
+	f.StringVar(&o.dir, "dir", "", "directory of the node (default: $XDG_RUNTIME_DIR/mobula, or else mobula/host-NAME in the user's cache directory)")
 	f.StringVar(&o.advertise, "advertise", "", "address that other nodes dial, `host[:port]`, if it differs from the listening address")
 	f.Float64Var(&o.cpus, "cpus", 0, "CPUs that tasks may use; with 0, tasks that need a CPU run on other nodes (default: all CPUs of the machine or container)")
 	f.IntVar(&o.gpus, "gpus", 0, "GPUs that tasks may use (default: the detected GPUs that CUDA_VISIBLE_DEVICES allows)")
@@ -248,7 +248,7 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 	default:
 		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + node.JoinCommand() + "\n"
 	}
-	return text
+	return sharedHomeNote(cfg.Dir) + node.Warnings() + text
 }
 
 // quote quotes a word for a shell, if necessary.

@@ -251,7 +251,7 @@ func (l *launch) run(ctx context.Context) (err error) {
 			return err
 		}
 		started = true
-		return report(banner)
+		return report(node.Warnings() + banner)
 	}
 	if err = raynode.Run(ctx, l.cfg); !started && !l.inBackground() {
 		return errors.Join(err, l.removeDir())
