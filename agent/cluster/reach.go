@@ -149,7 +149,7 @@ func listenAsServer(ctx context.Context, c *cluster) error {
 		if c.listen(ctx, previous) == nil { // The machine may have been booting.
 			return nil
 		}
-		for _, address := range slices.Concat(c.given(), c.known.Servers) {
+		for _, address := range slices.Concat(c.known.Servers, c.given()) {
 			if nc, err := c.identity.DialControl(ctx, address); err == nil {
 				c.via = nc.LocalAddr()
 				_ = nc.Close() // The handshake was enough.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
@@ -74,15 +75,23 @@ func (m *Mesh) admit(theirs *peerv1.Hello) error {
 		}
 	}
 	r.process, r.Address = theirs.GetProcess(), theirs.GetAddress()
+	r.own, r.heard = r.Address, time.Now()
 	return nil
 }
 
-// speaksFor reports whether a process is still the admitted process of its server.
+// speaksFor reports whether a process is still the admitted process of its server. If it is, its own address replaces a suggested one.
 func (m *Mesh) speaksFor(server string, process uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.remotes[server]
-	return r != nil && r.process == process
+	if r == nil || r.process != process {
+		return false
+	}
+	if r.suggested {
+		r.Address, r.suggested = r.own, false
+	}
+	r.heard = time.Now()
+	return true
 }
 
 // Probe asks which server is at an address. It works before Start.

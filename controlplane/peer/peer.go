@@ -75,9 +75,12 @@ type Mesh struct {
 // remote is another server.
 type remote struct {
 	Known
-	process uint64        // The last admitted process; 0 if there is none.
-	calls   chan struct{} // Holds a token for each call under way.
-	idle    []*conn       // The most recently used is last.
+	process   uint64        // The last admitted process; 0 if there is none.
+	own       string        // The address that this process has named.
+	suggested bool          // Suggest has replaced that address.
+	heard     time.Time     // When this process last connected or called.
+	calls     chan struct{} // Holds a token for each call under way.
+	idle      []*conn       // The most recently used is last.
 }
 
 // New returns a mesh that sends and accepts no calls before Start.
@@ -96,6 +99,16 @@ func (m *Mesh) Start(cluster string) {
 
 // Self returns the id of this server.
 func (m *Mesh) Self() string { return m.cfg.Server }
+
+// Suggest sets the address of a server, unless that server has connected or called within quiet. A server that has moved knows its address
+// before anyone else does.
+func (m *Mesh) Suggest(server, address string, quiet time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r := m.enter(server); r != nil && address != "" && time.Since(r.heard) > quiet {
+		r.Address, r.suggested = address, true
+	}
+}
 
 // Meet records information about a server. An empty address keeps the known one, and committed indexes never decrease.
 func (m *Mesh) Meet(server string, k Known) {

@@ -121,7 +121,7 @@ func (k *reconciler) meet(l *mobulav1.Layout) {
 	}
 	for _, r := range l.GetServers() {
 		if known[r.GetId()].Address == "" || lost(r.GetId()) {
-			k.mesh.Meet(r.GetId(), peer.Known{Address: r.GetAddress()})
+			k.mesh.Suggest(r.GetId(), r.GetAddress(), steadyAfter*k.net.ElectionTimeout)
 		}
 	}
 	for server := range known {

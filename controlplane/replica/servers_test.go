@@ -155,6 +155,30 @@ func TestAllServersStartAgainAtOtherAddresses(t *testing.T) {
 	})
 }
 
+func TestAServerReturnsAtAnotherAddressAfterALongAbsence(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.cluster(3, 1)
+		leader, followers := r.roles()
+		moved := followers[0]
+		id := moved.process().mesh.Self()
+		r.kill(moved)
+		time.Sleep(2 * steadyAfter * defaultElection)
+		moved.address = moved.name + ":2"
+		r.must(r.open(moved))
+		_, err := moved.process().ask(t.Context(), leader.process().mesh.Self())
+		r.must(err)
+		// The layout still has the old address, and no probe of the new one has finished.
+		newReconciler(leader.process().Server).meet(leader.process().layout())
+		if got := leader.process().mesh.Known()[id].Address; got != moved.address {
+			t.Errorf("the leader dials %s", got)
+		}
+		r.must(r.ready(moved))
+		r.apply(moved, put("k", "v"))
+	})
+}
+
 func TestLeaderThatClosesHandsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
