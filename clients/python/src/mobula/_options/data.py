@@ -55,6 +55,12 @@ _HOOKS = Tested("test_hooks_of_sources_and_sinks")
 _CUT = Tested("test_sources_of_values_are_cut_as_asked")
 _CONTEXT = Tested("test_the_context_of_a_dataset")
 _EXPRESSIONS = Tested("test_functions_of_expressions_hand_their_keywords_to_arrow")
+_EXPRESSION_KEYWORDS = Tested("test_keywords_of_expressions_and_the_name_of_a_dataset")
+_APPROXIMATE = Tested("test_approximate_aggregations_stay_within_their_bounds")
+_FREQUENT = Tested("test_options_of_aggregations_of_frequent_values")
+_VECTORIZERS = Tested("test_options_of_vectorizers_and_categorical_types")
+_FILENAMES = Tested("test_a_provider_names_every_file")
+_STREAMS = Tested("test_custom_formats_take_the_arguments_of_streams")
 _SEEDS = Tested("test_a_seed_config_gives_each_run_its_own_order")
 _PARQUET_SCHEMA = Tested("test_write_parquet_gives_all_files_the_schema")
 _OWN_NODE = Tested("test_local_paths_and_undistributed_hooks_use_the_node_of_the_program")
@@ -82,28 +88,33 @@ TABLE = Table(
             " ".join(_settings.LOCALITY_HINTS): Hint("It only chooses among the nodes on which a task may run."),
             "label_selector": Refused("setattr(ExecutionOptions(), '$option', {'zone': 'a'})"),
         },
-        "ExecutionResources ExecutionResources.for_limits ExecutionResources.copy": {"cpu gpu object_store_memory": _WORKERS},
+        "ExecutionResources ExecutionResources.for_limits ExecutionResources.copy": {"cpu gpu object_store_memory memory": _WORKERS},
         "Dataset": {"context": _CONTEXT, "num_blocks()": _RETURN},
         # Where operators run
         "ComputeOptions": {
             "compute concurrency": _WORKERS,
             "num_cpus num_gpus memory resources accelerator_type label_selector runtime_env scheduling_strategy max_calls max_retries "
-            "retry_exceptions max_restarts max_task_retries max_concurrency ray_remote_args": Tested(
+            "fallback_strategy retry_exceptions max_restarts max_task_retries max_concurrency ray_remote_args": Tested(
                 "test_the_options_of_tasks_and_actors_reach_the_runtime"
             ),
         },
-        "ActorPoolStrategy": {"min_size max_size size initial_size max_tasks_in_flight_per_actor": _WORKERS},
+        "ActorPoolStrategy": {
+            "min_size max_size size initial_size max_tasks_in_flight_per_actor": _WORKERS,
+            "max_concurrent_calls_per_actor enable_true_multi_threading": Tested("test_an_actor_makes_concurrent_calls_if_its_strategy_says_so"),
+        },
         "TaskPoolStrategy": {"size": _WORKERS},
         "range range_tensor read_binary_files read_csv read_datasource read_images read_json read_numpy read_parquet read_sql read_text "
         "Dataset.map Dataset.flat_map Dataset.map_batches Dataset.filter Dataset.add_column Dataset.with_column Dataset.with_columns "
         "Dataset.select_columns Dataset.drop_columns Dataset.rename_columns Dataset.streaming_train_test_split GroupedData.map_groups "
         "Dataset.write_datasink Dataset.write_parquet Dataset.write_csv Dataset.write_json Dataset.write_numpy Dataset.write_images "
-        "Dataset.write_sql Preprocessor.transform": {"**options": _HANDED_ON},
+        "Dataset.write_sql Dataset.shuffle_batches GroupedData.with_column Preprocessor.transform": {"**options": _HANDED_ON},
         # Functions
         "FunctionOptions": {"fn_args fn_kwargs fn_constructor_args fn_constructor_kwargs": _FUNCTIONS},
         "Dataset.map_batches": {
             "batch_size batch_format zero_copy_batch udf_modifying_row_count": _FUNCTIONS,
-            "ray_remote_args_fn": Refused("Dataset(None).map_batches(print, $option=dict)"),
+        },
+        "Dataset.map_batches Dataset.map Dataset.flat_map Dataset.filter": {
+            "ray_remote_args_fn": Refused("$owner(Dataset(None), print, $option=dict)")
         },
         "GroupedData.map_groups": {"batch_format zero_copy_batch": _FUNCTIONS},
         "Dataset.filter": {"fn expr": _FUNCTIONS},
@@ -114,6 +125,8 @@ TABLE = Table(
         "Expr.is_null Expr.is_not_null Expr.cast Expr.ceil Expr.floor Expr.round Expr.trunc Expr.sign Expr.exp Expr.ln Expr.log2 Expr.log10 "
         "Expr.sin Expr.cos Expr.tan Expr.asin Expr.acos Expr.atan": {"**kwargs": _EXPRESSIONS},
         "Expr.abs Expr.negate": {"**kwargs": Hint("Arrow's functions take only memory_pool, and refuse other keywords.")},
+        "Expr.cast": {"target_type safe": _EXPRESSION_KEYWORDS},
+        "Expr.power": {"other exponent": _EXPRESSION_KEYWORDS},
         "download": {"filesystem": Tested("test_download_reads_the_file_that_each_row_names")},
         "random": {"seed reseed_after_execution": Tested("test_random_numbers_follow_their_seed")},
         # Rearranging and splitting
@@ -126,7 +139,12 @@ TABLE = Table(
             "strict": Hint("All blocks but the last always have the target's number of rows."),
         },
         "Dataset.groupby": {"num_partitions": _REARRANGE},
-        "Dataset.join": {"join_type num_partitions on right_on left_suffix right_suffix": _REARRANGE},
+        "Dataset.join": {
+            "join_type num_partitions on right_on left_suffix right_suffix": _REARRANGE,
+            "condition validate_schemas": Tested("test_join_with_a_condition"),
+        },
+        "Dataset.mix": {"weights stopping_condition": Tested("test_mix_follows_its_weights_until_it_stops")},
+        "Dataset.shuffle_batches": {"batch_size seed": Tested("test_shuffle_batches_keeps_each_row_in_its_batch")},
         "Dataset.split": {"equal": _REARRANGE},
         "Dataset.streaming_split": {"equal": Tested("test_readers_share_the_rows_even_when_they_read_in_turn")},
         "Dataset.split Dataset.streaming_split": {"locality_hints": Hint("It only says on which nodes the readers run.")},
@@ -153,9 +171,15 @@ TABLE = Table(
         "GroupedData.sum GroupedData.min GroupedData.max GroupedData.mean GroupedData.std": {"on ignore_nulls": _TOTALS},
         "Dataset.std GroupedData.std": {"ddof": _TOTALS},
         "Dataset.unique": {"ignore_nulls": _TOTALS},
-        "AbsMax Count Quantile Std Unique": {"on ignore_nulls alias_name": _AGGREGATIONS},
+        "AbsMax Count Max Min Quantile Std Unique": {"on ignore_nulls alias_name": _AGGREGATIONS},
         "AsList CountDistinct": {"ignore_nulls alias_name": _AGGREGATIONS},
         "MissingValuePercentage ValueCounter": {"alias_name": _AGGREGATIONS},
+        "ApproximateQuantile": {"quantile_precision alias_name": _APPROXIMATE},
+        "ApproximateTopK": {"log_capacity alias_name encode_lists": _APPROXIMATE},
+        "TopKUnique": {"ignore_nulls alias_name encode_lists": _FREQUENT},
+        "Unique": {"encode_lists": _FREQUENT},
+        "Sum": {"aggregate_block() combine() finalize()": Refused(f"{_WITH_HOOK}('price')")},
+        "Dataset.summary": {"columns override_dtype_agg_mapping": Tested("test_a_summary_takes_columns_of_any_type")},
         "Quantile": {"q": _AGGREGATIONS},
         "Std": {"ddof": _AGGREGATIONS},
         "AggregateFn": {"accumulate_row accumulate_block finalize": _AGGREGATIONS},
@@ -166,9 +190,16 @@ TABLE = Table(
         "Preprocessor.transform": {"batch_size": _PREPROCESSOR_HOOKS},
         "Categorizer CustomKBinsDiscretizer Normalizer PowerTransformer RobustScaler SimpleImputer Tokenizer TorchVisionPreprocessor "
         "UniformKBinsDiscretizer": {"output_columns": _PREPROCESSORS},
-        "Categorizer": {"max_categories": _PREPROCESSORS, "_values()": _PREPROCESSOR_HOOKS},
+        "Categorizer": {"max_categories": _PREPROCESSORS, "dtypes": _VECTORIZERS},
+        "OrdinalEncoder": {"max_categories output_columns": _PREPROCESSORS},
+        "Categorizer CountVectorizer": {"_values()": _PREPROCESSOR_HOOKS},
         "Concatenator": {"output_column_name dtype raise_if_missing flatten": _PREPROCESSORS},
-        "CustomKBinsDiscretizer": {"right include_lowest": _PREPROCESSORS},
+        "CustomKBinsDiscretizer": {"right include_lowest": _PREPROCESSORS, "duplicates dtypes": _VECTORIZERS},
+        "CountVectorizer HashingVectorizer": {"tokenization_fn output_columns": _VECTORIZERS},
+        "CountVectorizer": {"max_features": _VECTORIZERS},
+        "Preprocessor.fit_transform": {
+            "transform_num_cpus transform_memory transform_batch_size transform_concurrency": Tested("test_fit_transform_hands_on_its_options")
+        },
         "LabelEncoder": {"output_column": _PREPROCESSORS},
         "MaxAbsScaler": {"_center_and_spread()": _PREPROCESSOR_HOOKS},
         "Normalizer": {"norm": _PREPROCESSORS},
@@ -179,8 +210,8 @@ TABLE = Table(
         "TorchVisionPreprocessor": {"batched": _PREPROCESSORS},
         "UniformKBinsDiscretizer": {"right": _PREPROCESSORS},
         # Reading
-        "from_arrow from_huggingface from_pandas": {"override_num_blocks": _CUT},
-        "from_items ReadOptions": {"override_num_blocks parallelism": _CUT},
+        "from_arrow from_pandas": {"override_num_blocks": _CUT},
+        "from_huggingface from_items ReadOptions": {"override_num_blocks parallelism": _CUT},
         "range_tensor": {"shape": _CUT},
         "FileOptions": {
             "filesystem file_extensions ignore_missing_paths include_paths partitioning partition_filter shuffle arrow_open_stream_args": _FILES
@@ -195,15 +226,22 @@ TABLE = Table(
         "read_json": {"encoding read_options parse_options infer_bytes": _READERS, "lines": Hint("The reader recognises JSON Lines by itself.")},
         "read_images": {"size mode": Tested("test_images_of_any_size_with_their_folders_as_labels")},
         "read_numpy": {"allow_pickle": _READERS},
-        "read_parquet": {"columns filter schema": _READERS},
-        "read_sql": {"sql_params": Tested("test_a_database"), "shard_keys": Refused("read_sql('SELECT 1', print, $option=['id'])")},
+        "read_parquet": {
+            "columns filter schema": _READERS,
+            "skip_paths tensor_column_schema": Tested("test_read_parquet_skips_paths_and_decodes_tensors"),
+        },
+        "read_sql": {"sql_params": Tested("test_a_database")},
         "read_text": {"encoding drop_empty_lines": _READERS},
         # Writing
         "WriteOptions": {
             "mode filesystem": Tested("test_modes_and_a_failed_write"),
             "min_rows_per_file max_rows_per_file arrow_open_stream_args": Tested("test_rows_of_files"),
             "num_rows_per_file try_create_dir": _WRITERS,
-            "filename_provider": Refused("Dataset(None).write_csv(tmp_path, $option=object())"),
+            "filename_provider": _FILENAMES,
+        },
+        "FilenameProvider": {
+            "dataset_uuid file_format": _FILENAMES,
+            "get_filename_for_block() get_filename_for_row()": Refused(f"Dataset(None).write_csv(tmp_path, filename_provider={_WITH_HOOK}())"),
         },
         "ParquetOptions": {
             "use_dictionary write_statistics": _PARQUET_SCHEMA,
@@ -217,7 +255,11 @@ TABLE = Table(
             "compression compression_level row_group_size arrow_parquet_args_fn": _WRITERS,
         },
         "Dataset.write_csv": {"escape_formulas": Tested("test_write_csv_can_escape_formulas"), "write_options arrow_csv_args_fn": _WRITERS},
-        "Dataset.write_json": {"force_ascii": _WRITERS, "orient lines": Refused("Dataset(None).write_json(tmp_path, $option=None)")},
+        "Dataset.write_json": {
+            "force_ascii": _WRITERS,
+            "pandas_json_args_fn": Tested("test_write_json_takes_keywords_from_a_function"),
+            "orient lines": Refused("Dataset(None).write_json(tmp_path, $option=None)"),
+        },
         "Dataset.write_images": {"file_format": _WRITERS},
         # Sources and sinks of a program's own
         "Datasource": {
@@ -232,6 +274,8 @@ TABLE = Table(
             "num_rows size_bytes": Hint("It only guides how the pieces of a source are bundled into tasks."),
             "exec_stats schema": Hint("The run measures its tasks, and the blocks have their own schema."),
         },
+        "BlockAccessor.to_numpy": {"columns": _STREAMS},
+        "FileBasedDatasource BlockBasedFileDatasink RowBasedFileDatasink": {"open_stream_args": _STREAMS},
         "BlockAccessor.iter_rows": {"public_row_format": Hint("Both of Ray's formats are mappings with the same values.")},
         "FileBasedDatasource": {
             "**options _read_stream() _open_input_source()": _HOOKS,

@@ -8,6 +8,7 @@ from mobula.data import aggregate, datasource, expressions, preprocessors
 from mobula.data._blocks.schema import Schema
 from mobula.data._dataset import Dataset, MaterializedDataset
 from mobula.data._engine.compute import ActorPoolStrategy, TaskPoolStrategy
+from mobula.data._engine.mixing import MixStoppingCondition
 from mobula.data._engine.sampling import RandomSeedConfig
 from mobula.data._errors import RecomputationError
 from mobula.data._grouped import GroupedData
@@ -28,6 +29,7 @@ from mobula.data._reading import (
     read_sql,
     read_text,
 )
+from mobula.data._summary import DatasetSummary
 from mobula.data._values import (
     from_arrow,
     from_arrow_refs,
@@ -45,6 +47,8 @@ from mobula.data.datasource import Datasink, Datasource, FileShuffleConfig, Part
 from mobula.data.preprocessors import Preprocessor
 
 __all__ = [
+    "DatasetSummary",
+    "MixStoppingCondition",
     "ActorPoolStrategy",
     "ArrowBatchCollateFn",
     "BlockBasedFileDatasink",

@@ -4,32 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, reduce
-from itertools import accumulate, pairwise
-from typing import Any, Literal, NoReturn, Unpack, get_args
+from itertools import pairwise
+from typing import Any, Literal, NoReturn, Unpack
 
+from mobula._options import ray_keywords
 from mobula.data._arguments import check_count, column_names
 from mobula.data._blocks import columns, operations, tables
 from mobula.data._blocks.formats import BatchFormat, check_format
 from mobula.data._blocks.keys import Order
-from mobula.data._blocks.tables import Block
 from mobula.data._engine import functions
 from mobula.data._engine.compute import Compute, ComputeOptions
 from mobula.data._engine.evaluation import evaluated
 from mobula.data._engine.exchange import ByKey, Repartition
 from mobula.data._engine.functions import Function, FunctionOptions
+from mobula.data._engine.mixing import Mix, MixStoppingCondition
 from mobula.data._engine.parts import Slicer
 from mobula.data._engine.plan import Limit, Node, Rebatch, Stored, Union, Zip, then
 from mobula.data._engine.relational import Join, JoinType
-from mobula.data._engine.sampling import Sample, Seed, Shuffle, ShuffleBlocks
+from mobula.data._engine.sampling import Sample, Seed, Shuffle, ShuffleBatches, ShuffleBlocks
 from mobula.data._engine.task import RESIZE, Step
 from mobula.data._grouped import GroupedData
 from mobula.data._iterator import DataIterator, shares
-from mobula.data._lazy import np
-from mobula.data._splitting import is_test_row
+from mobula.data._splitting import is_test_row, proportional_bounds, stratified
 from mobula.data._writing import Writing
-from mobula.data.expressions import Expr, col, parse
-
-_IN_TEST = "is in the test set"
+from mobula.data.expressions import Expr, parse
 
 
 class Dataset(Writing):
@@ -40,11 +38,13 @@ class Dataset(Writing):
     """
 
     def _derive(self, plan: Node) -> Dataset:
-        return Dataset(plan, self.context)
+        derived = Dataset(plan, self.context)
+        derived.set_name(self.name)
+        return derived
 
     def _keep(self, plan: Stored) -> MaterializedDataset:
         kept = MaterializedDataset(plan, self.context)
-        kept._stats = self._stats
+        kept._stats, kept._name = self._stats, self.name
         return kept
 
     def _call(self, function: Function, step: Step) -> Dataset:
@@ -160,9 +160,15 @@ class Dataset(Writing):
             raise ValueError(f"fraction must be between 0 and 1, not {fraction}")
         return self._derive(Sample(self._plan, seed, fraction))
 
+    @ray_keywords(hints="num_cpus memory", refused={"num_blocks": None}, refuse_others=True)  # The hints size the tasks of Ray's shuffle.
     def random_shuffle(self, *, seed: Seed = None) -> Dataset:
         """Shuffles all rows. Without a seed, each run has a different order."""
         return self._derive(Shuffle(self._plan, seed))
+
+    def shuffle_batches(self, batch_size: int | None = None, *, seed: Seed = None, **options: Unpack[ComputeOptions]) -> Dataset:
+        """Shuffles the rows within each batch, or by default within each block. Unlike `random_shuffle`, it does not hold all rows."""
+        check_count("batch_size", batch_size)
+        return self._derive(ShuffleBatches(self._plan, seed, batch_size, Compute.of("shuffle_batches", options)))
 
     def randomize_block_order(self, *, seed: Seed = None) -> Dataset:
         """Puts the blocks in random order."""
@@ -217,10 +223,20 @@ class Dataset(Writing):
         """Appends the rows of other datasets."""
         return self._derive(Union(_plans("union", self, *other)))
 
+    def mix(
+        self,
+        *other: Dataset,
+        weights: Sequence[float] | None = None,
+        stopping_condition: MixStoppingCondition = MixStoppingCondition.STOP_ON_LONGEST_DROP,
+    ) -> Dataset:
+        """Interleaves whole blocks of datasets, so that their numbers of rows follow the weights. By default, all weights are equal."""
+        return self._derive(Mix(_plans("mix", self, *other), weights, stopping_condition))
+
     def zip(self, *other: Dataset) -> Dataset:
         """Appends the columns of other datasets of the same length. A duplicate column name gets the suffix ``_1``, ``_2`` and so on."""
         return self._derive(reduce(Zip, _plans("zip", self, *other)))
 
+    @ray_keywords(hints="partition_size_hint aggregator_ray_remote_args")  # They size the workers of Ray's join.
     def join(
         self,
         ds: Dataset,
@@ -230,16 +246,21 @@ class Dataset(Writing):
         right_on: str | Sequence[str] | None = None,
         left_suffix: str | None = None,
         right_suffix: str | None = None,
+        *,
+        condition: Expr | None = None,
+        validate_schemas: bool = False,
     ) -> Dataset:
-        """Joins with another dataset on equal keys. Null keys never match. The suffixes distinguish other columns that both datasets have."""
-        if join_type not in get_args(JoinType):
-            raise ValueError(f"join_type must be one of {', '.join(get_args(JoinType))}, not {join_type!r}")
+        """Joins with another dataset on equal keys. Null keys never match. The suffixes distinguish other columns that both datasets have.
+
+        ``condition`` names further columns that must be equal, as in ``col("a") == col("b")``. ``validate_schemas`` checks the keys at once.
+        """
         check_count("num_partitions", num_partitions)
         left, right = Order(column_names("on", on), by_value=True), Order(column_names("right_on", right_on or on), by_value=True)
-        if not left.names or len(left.names) != len(right.names):
-            raise ValueError(f"a join needs the same number of keys on both sides, not {left.names} and {right.names}")
         sources = list(zip(_plans("join", self, ds), (left, right), strict=True))
-        return self._derive(ByKey("Join", sources, Join(join_type, left, right, left_suffix or "", right_suffix or ""), num_partitions))
+        join = Join(join_type, left, right, left_suffix or "", right_suffix or "", () if condition is None else condition._equal_columns())
+        for side, keys in ((self, left), (ds, right)) if validate_schemas else ():
+            tables.check_columns(side.columns() or keys.names, keys.names)
+        return self._derive(ByKey("Join", sources, join, num_partitions))
 
     def materialize(self) -> MaterializedDataset:
         """Runs the plan and keeps its blocks in the object store, which spills them to disk if it is full."""
@@ -276,12 +297,7 @@ class Dataset(Writing):
         if not proportions or min(proportions) <= 0 or sum(proportions) >= 1:
             raise ValueError(f"proportions must be positive and together less than 1, not {proportions}")
         kept = self.materialize()
-        rows, bounds = kept.count(), [0]
-        if rows <= len(proportions):
-            raise ValueError(f"{rows} rows are too few for {len(proportions) + 1} datasets")
-        for at, fraction in enumerate(accumulate(proportions)):
-            bounds.append(min(max(int(rows * fraction), bounds[-1] + 1), rows - len(proportions) + at))
-        return kept._cut([*bounds, rows])
+        return kept._cut(proportional_bounds(kept.count(), proportions))
 
     def train_test_split(
         self, test_size: float, *, shuffle: bool = False, seed: int | None = None, stratify: str | None = None
@@ -296,10 +312,7 @@ class Dataset(Writing):
         if not 0 < test_size < (1 if is_fraction else rows):
             raise ValueError(f"test_size must be a fraction between 0 and 1, or a number of rows between 0 and {rows}, not {test_size}")
         if stratify is not None:
-            mark = partial(_mark_test_rows, test_size if is_fraction else test_size / rows)
-            marked = kept.groupby(stratify).map_groups(mark, batch_format="pyarrow")
-            marked = (marked.random_shuffle(seed=seed) if shuffle else marked).materialize()
-            train, test = (marked.filter(chosen).drop_columns(_IN_TEST).materialize() for chosen in (~col(_IN_TEST), col(_IN_TEST)))
+            train, test = stratified(kept, stratify, test_size if is_fraction else test_size / rows, shuffle, seed)
         else:
             train, test = kept.split_proportionately([1 - test_size]) if is_fraction else kept.split_at_indices([rows - int(test_size)])
         return train, test
@@ -364,7 +377,3 @@ def _plans(operator: str, *datasets: Dataset) -> list[Node]:
         if not isinstance(dataset, Dataset):
             raise TypeError(f"{operator} needs datasets, not {type(dataset).__name__}")
     return [dataset._plan for dataset in datasets]
-
-
-def _mark_test_rows(fraction: float, group: Block) -> Block:
-    return group.append_column(_IN_TEST, columns.to_arrow(np.arange(len(group)) >= len(group) - int(len(group) * fraction)))

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Unpack
 
+from mobula.data._blocks import operations
 from mobula.data._blocks.formats import BatchFormat, check_format
 from mobula.data._blocks.keys import Order
 from mobula.data._engine import functions
+from mobula.data._engine.compute import ComputeOptions
+from mobula.data._engine.evaluation import evaluated
 from mobula.data._engine.exchange import ByKey
 from mobula.data._engine.functions import Function, FunctionOptions
 from mobula.data._engine.plan import Map
@@ -15,6 +19,7 @@ from mobula.data._engine.relational import aggregated
 from mobula.data._engine.task import RESIZE
 from mobula.data._results import Columns
 from mobula.data.aggregate import Aggregation, Count, Max, Mean, Min, Std, Sum
+from mobula.data.expressions import Expr
 
 if TYPE_CHECKING:
     from mobula.data._dataset import Dataset
@@ -40,6 +45,13 @@ class GroupedData:
         grouped = ByKey("GroupBy", [(self._dataset._plan, order)], order.sort, self._partitions)
         step = function.step(functions.map_groups, self._keys, batch_format, not zero_copy_batch, unit="task")
         return self._dataset._derive(Map(grouped, [step, RESIZE], function.compute, whole=True))
+
+    def with_column(self, column_name: str, expr: Expr, **options: Unpack[ComputeOptions]) -> Dataset:
+        """Like `Dataset.with_column`, except that a ``udf`` in the expression gets the rows of one group at a time."""
+        if not isinstance(expr, Expr):
+            raise TypeError(f'column {column_name!r} needs an expression such as col("a") + 1, not {expr!r}; map_groups takes a function')
+        name, assign = f"WithColumns({column_name})", partial(operations.assign, {column_name: expr})
+        return self._dataset._derive(evaluated(self._dataset._plan, name, assign, expr._needs, options, Order(self._keys), self._partitions))
 
     def _each(self, on: Columns, make: Callable[[str], Aggregation]) -> Dataset:
         return self.aggregate(*map(make, self._dataset._chosen(on, self._keys)))

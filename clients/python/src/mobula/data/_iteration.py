@@ -12,6 +12,7 @@ from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypedDict, TypeVar, Unpack
 
+from mobula._options import refuse_attributes
 from mobula.data._arguments import check_count
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.columns import Array
@@ -72,6 +73,7 @@ class _Epochs(Generic[T]):
         return self._begin()
 
 
+@refuse_attributes("iter_jax_batches iter_tf_batches to_tf to_torch")
 class Iteration:
     """Rows that can be iterated over, any number of times."""
 

@@ -9,6 +9,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import mobula
+from mobula._options import refuse_attributes
 from mobula.data._blocks.schema import Schema
 from mobula.data._engine.parts import Part, Slicer, count_rows
 from mobula.data._engine.plan import Stored
@@ -24,6 +25,7 @@ _ROUNDS_AHEAD, _LAG_WAIT_S = 4, 1.0
 """A reader that is so many rounds ahead of another waits for it before the next. Not for long: one thread may be both."""
 
 
+@refuse_attributes("state_dict")
 class DataIterator(Iteration):
     """An iterator over a dataset, which can be sent to a task or an actor. Each pass is an epoch, and runs the dataset's plan again."""
 

@@ -12,6 +12,8 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Unpack
 
+from mobula._annotations import read_signature
+from mobula._options import ray_keywords
 from mobula.data._arguments import check_count, check_known, column_names, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.tables import Block
@@ -19,22 +21,25 @@ from mobula.data._dataset import Dataset
 from mobula.data._engine.compute import Compute, ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Read, Source
+from mobula.data._engine.task import Step
 from mobula.data._io import binary, text
 from mobula.data._io.csv import CsvFormat
 from mobula.data._io.files import FileOptions, Files, FileSource, ReadOptions
 from mobula.data._io.inference import InferredSource
 from mobula.data._io.json import JsonFormat
-from mobula.data._io.parquet import ParquetSource
+from mobula.data._io.parquet import ParquetSource, tensors_from_bytes
 from mobula.data._io.paths import Paths
 from mobula.data._io.placement import on_this_node
 from mobula.data._io.sql import Connection, SQLDatasource
 from mobula.data._lazy import np, pa
+from mobula.data.context import DataContext
 from mobula.data.datasource import Datasource
 
 if TYPE_CHECKING:
     import pyarrow.compute
     import pyarrow.csv
     import pyarrow.json
+    from numpy.typing import DTypeLike
 
 
 def block_count(override_num_blocks: int | None, parallelism: int = -1) -> int | None:
@@ -57,22 +62,31 @@ def _read_files(source: Source, files: Files, options: FileOptions) -> Dataset:
     return _read(source, options, FileOptions, on_any_node=not files.is_node_local)
 
 
+# The schemas of all files are always merged. The other hints tune Arrow's scanner.
+@ray_keywords(hints="merge_schema batch_size batch_readahead fragment_readahead use_threads", refused={"catalog": None, "include_row_hash": False})
 def read_parquet(
     paths: Paths,
     *,
     columns: Sequence[str] | None = None,
     filter: pyarrow.compute.Expression | None = None,
     schema: pa.Schema | None = None,
+    skip_paths: Paths | None = None,
+    tensor_column_schema: Mapping[str, tuple[DTypeLike, tuple[int, ...]]] | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
     """Reads Parquet files.
 
     ``columns`` selects columns, and ``filter`` selects rows. Without a ``schema``, the dataset has the columns of all files.
+    ``skip_paths`` names files to leave out, which need not exist. ``tensor_column_schema`` has the type and shape for columns of raw array bytes.
     """
     if options.get("arrow_open_stream_args"):
         check_known("read_parquet", options, options.keys() - {"arrow_open_stream_args"})
-    files = Files(paths, options, ["parquet", "parq", "pq"], hive=True)
-    return _read_files(ParquetSource(files, None if columns is None else column_names("columns", columns), filter, schema), files, options)
+    files = Files(paths, options, ["parquet", "parq", "pq"], hive=True, skipped=skip_paths or ())
+    dataset = _read_files(ParquetSource(files, None if columns is None else column_names("columns", columns), filter, schema), files, options)
+    if not tensor_column_schema:
+        return dataset
+    tables.check_columns(dataset.columns() or (), tensor_column_schema)
+    return dataset._apply(Step.each("ToTensors", partial(tensors_from_bytes, tensor_column_schema), keeps_rows=True), {})
 
 
 def read_csv(
@@ -129,6 +143,7 @@ def read_text(paths: Paths, *, encoding: str | None = None, drop_empty_lines: bo
     return _read_files(FileSource("ReadText", files, partial(text.read_lines, encoding, drop_empty_lines)), files, options)
 
 
+@ray_keywords(refused={"arrow_open_file_args": {}})
 def read_images(paths: Paths, *, size: tuple[int, int] | None = None, mode: str | None = None, **options: Unpack[FileOptions]) -> Dataset:
     """Reads images into the column "image", resized to ``size`` (height, width) and converted to a ``mode`` of Pillow, such as "RGB"."""
     if size is not None and (not isinstance(size, Sequence) or len(size) != 2 or min(size) < 1):
@@ -149,6 +164,7 @@ def read_numpy(paths: Paths, *, allow_pickle: bool = False, **options: Unpack[Fi
     return _read_files(FileSource("ReadNumpy", files, partial(binary.read_array, allow_pickle)), files, options)
 
 
+@ray_keywords(hints="shard_keys shard_hash_fn")  # They divide the same rows among tasks.
 def read_sql(
     sql: str,
     connection_factory: Callable[[], Connection],
@@ -174,14 +190,19 @@ class _OwnSource(Source):
         self.name, self._datasource = f"Read{datasource.get_name()}", datasource
         self._files: Files | None = getattr(datasource, "_found_files", None)
         self.varies = self._files is not None and self._files.order_varies
+        offered, taken = {"per_task_row_limit": None, "data_context": DataContext.get_current().copy()}, read_signature(datasource.get_read_tasks)
+        self._keywords = {name: value for name, value in offered.items() if name in taken.parameters}
 
     def paths(self) -> list[str]:
         if self._files is not None:
             return [file.path for file in self._files.found]
-        return [path for task in self._datasource.get_read_tasks(1) for path in task.metadata.input_files or ()]
+        return [path for task in self._datasource.get_read_tasks(1, **self._keywords) for path in task.metadata.input_files or ()]
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
-        return [(Work(task, task.metadata.num_rows), task.metadata.size_bytes or block_bytes) for task in self._datasource.get_read_tasks(tasks)]
+        return [
+            (Work(task, task.metadata.num_rows), task.metadata.size_bytes or block_bytes)
+            for task in self._datasource.get_read_tasks(tasks, **self._keywords)
+        ]
 
 
 def range(n: int, **options: Unpack[ReadOptions]) -> Dataset:

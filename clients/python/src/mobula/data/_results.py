@@ -8,13 +8,14 @@ from contextlib import closing
 from typing import Any, TypeAlias
 
 import mobula
+from mobula._options import refuse_attributes
 from mobula.data._arguments import check_count, column_names
 from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.formats import Batch, BatchFormat, Row
 from mobula.data._blocks.schema import Schema
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.parts import Part, common_schema, count_rows, with_one_schema
-from mobula.data._engine.plan import Limit, Node, then
+from mobula.data._engine.plan import Limit, Node, Stored, then
 from mobula.data._engine.relational import aggregated, distinct_values
 from mobula.data._engine.run import Run
 from mobula.data._engine.source import Read
@@ -22,6 +23,7 @@ from mobula.data._engine.stats import RunStats
 from mobula.data._engine.task import Step, TaskContext
 from mobula.data._iteration import Iteration
 from mobula.data._lazy import np, pd
+from mobula.data._summary import AggregationsByType, DatasetSummary, summarize
 from mobula.data.aggregate import Aggregation, Max, Mean, Min, Std, Sum
 from mobula.data.context import DataContext
 from mobula.exceptions import RayTaskError
@@ -32,12 +34,18 @@ Value: TypeAlias = Any
 """A value of a column, whose type only the data knows."""
 
 
+@refuse_attributes(
+    "copy deserialize_lineage get_dataset_id get_stats_summary has_serializable_lineage iter_internal_ref_bundles map_batches_internal "
+    "serialize_lineage to_daft to_dask to_mars to_modin to_random_access_dataset to_spark"
+)
 class Results(Iteration):
     """The methods of a dataset that run its plan and return results.
 
     Attributes:
         context: the settings of its runs.
     """
+
+    _name: str | None = None
 
     def __init__(self, plan: Node, context: DataContext | None = None) -> None:
         self.context = (context or DataContext.get_current()).copy()
@@ -143,6 +151,15 @@ class Results(Iteration):
         """Returns the files that the plan reads."""
         return list(dict.fromkeys(path for node in self._plan.walk() if isinstance(node, Read) for path in node.source.paths()))
 
+    @property
+    def name(self) -> str | None:
+        """The label from `set_name`."""
+        return self._name
+
+    def set_name(self, name: str | None) -> None:
+        """Gives the dataset a label, which datasets that are derived from it inherit."""
+        self._name = name
+
     def stats(self) -> str:
         """Returns a table of each operator's work and memory in the latest run, even an unfinished one. It is empty before the first run."""
         return "" if self._stats is None else str(self._stats)
@@ -154,6 +171,11 @@ class Results(Iteration):
     def aggregate(self, *aggs: Aggregation) -> dict[str, Value] | None:
         """Returns the results of aggregations over all rows, by their names; None if there are no rows."""
         return next(formats.to_rows(self._collect(aggregated(self._plan, (), aggs))), None) if aggs else {}
+
+    def summary(self, columns: Sequence[str] | None = None, override_dtype_agg_mapping: AggregationsByType | None = None) -> DatasetSummary:
+        """Returns statistics of some columns, or of all. The mapping replaces the aggregations for the columns of a type."""
+        stored = Results(Stored(self._all_parts()), self.context)  # The types of all rows choose the aggregations.
+        return summarize(stored.schema(), stored._chosen(columns), override_dtype_agg_mapping or {}, stored.aggregate)
 
     def unique(self, column: str, ignore_nulls: bool = False) -> list[Value]:
         """Returns the distinct values of a column. They are sorted, unless they are lists, structs or tensors."""

@@ -6,14 +6,16 @@ import copy
 import difflib
 import enum
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from mobula._options import unsupported
+from mobula._options import ray_keywords, unsupported
 
 logger = logging.getLogger("mobula.data")
+
+_Class = TypeVar("_Class", bound=type)
 
 
 class ShuffleStrategy(enum.StrEnum):
@@ -23,6 +25,7 @@ class ShuffleStrategy(enum.StrEnum):
     SORT_SHUFFLE_PUSH_BASED = enum.auto()
     HASH_SHUFFLE = enum.auto()
     SHUFFLE_V2 = enum.auto()
+    HASH_SHUFFLE_V2 = "shuffle_v2"
     GPU_SHUFFLE = enum.auto()
 
 
@@ -143,6 +146,11 @@ A key without values cannot be read either, because a program could change its v
 _HINTS = {"DataContext": {**LOGGING_HINTS, **ENGINE_HINTS, **UNREAD_HINTS}, "ExecutionOptions": LOCALITY_HINTS}
 
 
+def takes_settings(owner: str) -> Callable[[_Class], _Class]:
+    """Returns a decorator that lets a constructor take the settings that only Ray has."""
+    return ray_keywords(hints=" ".join(_HINTS[owner]), refused={name: next(iter(allowed), None) for name, allowed in FIXED_SETTINGS[owner].items()})
+
+
 class Settings:
     """Gives a dataclass the settings that only Ray has, as attributes. ``_OWNER`` is its name in the tables of this module."""
 
@@ -150,6 +158,12 @@ class Settings:
 
     if TYPE_CHECKING:
         __dataclass_fields__: ClassVar[dict[str, Any]]
+
+    def __init_subclass__(cls) -> None:
+        # Each instance gets its own copy of a mutable default when it first reads the setting.
+        for name, default in _HINTS[cls._OWNER].items():
+            if isinstance(default, int | float | str | None) and not hasattr(cls, name):
+                setattr(cls, name, default)
 
     def __getattr__(self, name: str) -> Any:
         if name in _HINTS[self._OWNER]:

@@ -1,19 +1,50 @@
-"""The conditions by which `Dataset.streaming_train_test_split` chooses the rows of the test set."""
+"""Chooses the rows of each part when a dataset is split."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from decimal import Decimal
+from functools import partial
+from itertools import accumulate
+from typing import TYPE_CHECKING
 
 from mobula.data._blocks import columns
 from mobula.data._blocks.columns import Array, Column
+from mobula.data._blocks.tables import Block
 from mobula.data._engine.evaluation import Generated, random_numbers
 from mobula.data._engine.plan import Node
 from mobula.data._engine.sampling import Purpose, Seeds
 from mobula.data._lazy import np, pa
 from mobula.data.expressions import Expr, col, udf
+
+if TYPE_CHECKING:
+    from mobula.data._dataset import MaterializedDataset
+
+_IN_TEST = "is in the test set"
+
+
+def proportional_bounds(rows: int, proportions: Sequence[float]) -> list[int]:
+    """Returns the bounds of parts with these fractions of the rows, and of a remainder. No part is empty."""
+    bounds = [0]
+    if rows <= len(proportions):
+        raise ValueError(f"{rows} rows are too few for {len(proportions) + 1} datasets")
+    for at, fraction in enumerate(accumulate(proportions)):
+        bounds.append(min(max(int(rows * fraction), bounds[-1] + 1), rows - len(proportions) + at))
+    return [*bounds, rows]
+
+
+def stratified(dataset: MaterializedDataset, name: str, fraction: float, shuffle: bool, seed: int | None) -> list[MaterializedDataset]:
+    """Returns a training set, and a test set with a fraction of the rows for each value of a column."""
+    marked = dataset.groupby(name).map_groups(partial(_mark_test_rows, fraction), batch_format="pyarrow")
+    marked = (marked.random_shuffle(seed=seed) if shuffle else marked).materialize()
+    return [marked.filter(chosen).drop_columns(_IN_TEST).materialize() for chosen in (~col(_IN_TEST), col(_IN_TEST))]
+
+
+def _mark_test_rows(fraction: float, group: Block) -> Block:
+    return group.append_column(_IN_TEST, columns.to_arrow(np.arange(len(group)) >= len(group) - int(len(group) * fraction)))
 
 
 def is_test_row(plan: Node, test_size: float, split_type: str, hash_column: str | None, seed: int | None) -> Expr:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import mobula
+from mobula._options import ray_keywords
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.formats import Batch
@@ -81,6 +82,7 @@ def from_numpy_refs(ndarrays: mobula.ObjectRef[Array] | Sequence[mobula.ObjectRe
     return from_blocks({"data": mobula.get(ref)} for ref in _several(ndarrays))
 
 
+@ray_keywords(hints="local_read")  # The items are always read locally.
 def from_torch(dataset: torch.utils.data.Dataset[object]) -> MaterializedDataset:
     """Returns the items of a PyTorch dataset in the column "item". The calling process reads them immediately."""
     source: Any = dataset
@@ -88,8 +90,9 @@ def from_torch(dataset: torch.utils.data.Dataset[object]) -> MaterializedDataset
     return from_items({"item": item} for item in items)
 
 
-def from_huggingface(dataset: datasets.Dataset, *, override_num_blocks: int | None = None) -> MaterializedDataset:
+@ray_keywords(hints="concurrency")  # The calling process reads the rows.
+def from_huggingface(dataset: datasets.Dataset, parallelism: int = -1, *, override_num_blocks: int | None = None) -> MaterializedDataset:
     """Returns the rows of a Hugging Face dataset."""
     if isinstance(dataset, Mapping):
         raise TypeError(f"from_huggingface needs one split of a dataset: choose among {list(dataset)}")
-    return _stored(dataset.with_format("arrow").iter(batch_size=10_000), block_count(override_num_blocks))
+    return _stored(dataset.with_format("arrow").iter(batch_size=10_000), block_count(override_num_blocks, parallelism))

@@ -8,7 +8,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack
 
 from mobula._annotations import read_signature
-from mobula._options import unsupported
+from mobula._options import ray_keywords, refuse_attributes, unsupported
 from mobula.data._arguments import check_count, check_known, column_names, refuse_hooks
 from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.schema import Schema
@@ -46,6 +46,10 @@ class ParquetOptions(WriteOptions, total=False):
     write_page_index: bool
 
 
+@refuse_attributes(
+    "write_bigquery write_clickhouse write_delta write_iceberg write_kafka write_lance write_mongo write_orc write_snowflake write_tfrecords"
+    " write_turbopuffer write_webdataset"
+)
 class Writing(Results):
     """The methods of a dataset that write its rows. Each task writes one file into the folder, so use ``repartition(1)`` for a single file."""
 
@@ -92,6 +96,7 @@ class Writing(Results):
         compute = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
         self._write(plan or self._plan, FileSink(path, extension, encoder, options, partition_by, schema, decoder), compute)
 
+    @ray_keywords(refused={"catalog": None, "min_bytes_per_file": None})
     def write_parquet(
         self,
         path: Path,
@@ -101,7 +106,7 @@ class Writing(Results):
         compression: str | None = "snappy",
         compression_level: int | None = None,
         row_group_size: int | None = None,
-        arrow_parquet_args_fn: Callable[[], Mapping[str, object]] = dict,
+        arrow_parquet_args_fn: Callable[[], Mapping[str, object]] | None = dict,
         **options: Unpack[ParquetOptions],
     ) -> None:
         """Writes Parquet; with ``partition_cols``, into folders such as ``year=2024``.
@@ -118,7 +123,7 @@ class Writing(Results):
             "row_group_size": row_group_size,
         }
         arrow |= {name: value for name, value in options.items() if name in arrow_names}
-        arrow |= arrow_parquet_args_fn()
+        arrow |= (arrow_parquet_args_fn or dict)()
         check_known("write_parquet", arrow, [*arrow_names, "schema", "row_group_size"])
         check_count("row_group_size", arrow["row_group_size"])
         given = arrow.pop("schema")
@@ -138,7 +143,7 @@ class Writing(Results):
         *,
         escape_formulas: bool = False,
         write_options: csv.WriteOptions | None = None,
-        arrow_csv_args_fn: Callable[[], Mapping[str, object]] = dict,
+        arrow_csv_args_fn: Callable[[], Mapping[str, object]] | None = dict,
         **options: Unpack[WriteOptions],
     ) -> None:
         """Writes CSV in UTF-8, each file with a header. ``arrow_csv_args_fn`` is another way to give ``write_options``.
@@ -146,17 +151,32 @@ class Writing(Results):
         With ``escape_formulas``, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before it, so that a spreadsheet
         does not run it.
         """
-        arrow = {"write_options": write_options, **arrow_csv_args_fn()}
+        arrow = {"write_options": write_options, **(arrow_csv_args_fn or dict)()}
         check_known("write_csv", arrow, ["write_options"])
         given = arrow["write_options"]  # which cannot be pickled
         fields = {name: getattr(given, name) for name in dir(given) if not name.startswith("_") and name != "validate"}
         plan = self._plan if fields.get("include_header", True) else OrderColumns(self._plan, "write_csv without a header")
         self._write_files(path, "csv", partial(encoders.csv, fields, escape_formulas), options, plan=plan)
 
+    @ray_keywords(refused={"date_format": "iso", "index": False})
     def write_json(
-        self, path: Path, *, force_ascii: bool = True, orient: Literal["records"] = "records", lines: bool = True, **options: Unpack[WriteOptions]
+        self,
+        path: Path,
+        *,
+        force_ascii: bool = True,
+        orient: Literal["records"] = "records",
+        lines: bool = True,
+        pandas_json_args_fn: Callable[[], Mapping[str, Any]] | None = None,
+        **options: Unpack[WriteOptions],
     ) -> None:
-        """Writes one JSON object on each line. Without ``force_ascii``, other characters are written in UTF-8 and not as escapes."""
+        """Writes one JSON object on each line. Without ``force_ascii``, other characters are written in UTF-8 and not as escapes.
+
+        ``pandas_json_args_fn`` is another way to give these keywords.
+        """
+        if pandas_json_args_fn is not None:
+            given: dict[str, Any] = {"force_ascii": force_ascii, "orient": orient, "lines": lines, **options, **pandas_json_args_fn()}
+            self.write_json(path, **given)
+            return
         if orient != "records" or not lines:
             advice = "write_json writes one object on each line, and to_pandas().to_json() has other forms"
             raise unsupported(f"write_json(orient={orient!r}, lines={lines})", advice)

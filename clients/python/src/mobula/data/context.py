@@ -3,33 +3,58 @@
 from __future__ import annotations
 
 import copy
+import math
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy
+from mobula._options import refuse_attributes
+from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy, takes_settings
 
 __all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOptions", "ExecutionResources"]
 
 
+@refuse_attributes(
+    "add combine combine_sum floordiv from_resource_dict is_non_negative is_zero max memory_str min object_store_memory_str satisfies_limit "
+    "scale subtract to_resource_dict"
+)
 @dataclass(slots=True)
 class ExecutionResources:
-    """Amounts of CPUs, GPUs and object store bytes. None leaves an amount unspecified."""
+    """Amounts of CPUs, GPUs, object store bytes and the resource ``memory``. None leaves an amount unspecified."""
 
     cpu: float | None = None
     gpu: float | None = None
     object_store_memory: float | None = None
+    memory: float | None = None
 
     @classmethod
-    def for_limits(cls, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None) -> ExecutionResources:
+    def for_limits(
+        cls, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None, memory: float | None = None
+    ) -> ExecutionResources:
         """Returns these amounts."""
-        return cls(cpu, gpu, object_store_memory)
+        return cls(cpu, gpu, object_store_memory, memory)
 
-    def copy(self, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None) -> ExecutionResources:
+    @classmethod
+    def zero(cls) -> ExecutionResources:
+        """Returns amounts of zero."""
+        return cls(0, 0, 0, 0)
+
+    @classmethod
+    def inf(cls) -> ExecutionResources:
+        """Returns unlimited amounts."""
+        return cls(math.inf, math.inf, math.inf, math.inf)
+
+    def copy(
+        self, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None, memory: float | None = None
+    ) -> ExecutionResources:
         """Returns a copy in which the given amounts are replaced."""
-        pairs = (cpu, self.cpu), (gpu, self.gpu), (object_store_memory, self.object_store_memory)
+        pairs = (cpu, self.cpu), (gpu, self.gpu), (object_store_memory, self.object_store_memory), (memory, self.memory)
         return ExecutionResources(*(old if new is None else new for new, old in pairs))
 
 
+@refuse_attributes("is_resource_limits_default validate")
+@takes_settings("ExecutionOptions")
 @dataclass
 class ExecutionOptions(Settings):
     """The limits of a dataset run.
@@ -48,7 +73,14 @@ class ExecutionOptions(Settings):
 
     _OWNER = "ExecutionOptions"
 
+    def __post_init__(self) -> None:
+        # Ray's default for both is None.
+        self.resource_limits = self.resource_limits or ExecutionResources()
+        self.exclude_resources = self.exclude_resources or ExecutionResources()
 
+
+@refuse_attributes("execution_callback_classes get_config remove_config set_config set_dataset_logger_id")
+@takes_settings("DataContext")
 @dataclass
 class DataContext(Settings):
     """The settings of datasets. A dataset copies the current settings when it is created.
@@ -75,6 +107,16 @@ class DataContext(Settings):
         if DataContext._current is None:
             DataContext._current = DataContext()
         return DataContext._current
+
+    @staticmethod
+    @contextmanager
+    def current(context: DataContext) -> Iterator[None]:
+        """Replaces the settings of this process for the duration of a ``with`` block."""
+        former, DataContext._current = DataContext._current, context
+        try:
+            yield
+        finally:
+            DataContext._current = former
 
     def copy(self) -> DataContext:
         """Returns settings that change independently of these."""

@@ -6,23 +6,26 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from mobula.data._blocks import formats
-from mobula.data._blocks.columns import Array
-from mobula.data._blocks.formats import Batch, Row
+from mobula._options import ray_keywords, refuse_attributes
+from mobula.data._blocks import formats, tables
+from mobula.data._blocks.formats import Batch, BatchFormat, Row
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.task import TaskContext
+from mobula.data._io.filenames import FilenameProvider
 from mobula.data._io.files import FileShuffleConfig
-from mobula.data._io.paths import Partitioning, PathPartitionFilter
+from mobula.data._io.paths import Partitioning, PartitionStyle, PathPartitionFilter
 from mobula.data._lazy import pa, pd
 
 __all__ = [
-    "Block", "BlockAccessor", "BlockMetadata", "Datasink", "Datasource", "FileShuffleConfig", "Partitioning", "PathPartitionFilter", "ReadTask",
-    "TaskContext", "WriteResult",
+    "Block", "BlockAccessor", "BlockMetadata", "Datasink", "Datasource", "FileShuffleConfig", "FilenameProvider", "PartitionStyle",
+    "Partitioning", "PathPartitionFilter", "ReadTask", "TaskContext", "WriteResult",
 ]  # fmt: skip
 
 T = TypeVar("T")
 
 
+@refuse_attributes("get_actor_id get_task_index node_id task_exec_stats to_stats")
+@ray_keywords(hints="node_id task_exec_stats")  # The run measures its own tasks.
 @dataclass(slots=True)
 class BlockMetadata:
     """The known properties of a `ReadTask` before it runs. The sizes determine how tasks are bundled, and `Dataset.input_files` lists the files."""
@@ -34,6 +37,8 @@ class BlockMetadata:
     schema: pa.Schema | None = None
 
 
+@refuse_attributes("per_task_row_limit")
+@ray_keywords(refused={"per_task_row_limit": None})
 @dataclass(slots=True)
 class ReadTask:
     """A piece of a source. ``read_fn`` is called in a worker, and produces batches of any format."""
@@ -47,6 +52,10 @@ class ReadTask:
         return map(formats.from_batch, self.read_fn())
 
 
+@refuse_attributes(
+    "apply_predicate apply_projection create_reader estimate_inmemory_data_size get_current_predicate get_projection_map prepare_read "
+    "should_create_reader supports_predicate_pushdown supports_projection_pushdown"
+)
 class Datasource:
     """The base class of sources. A subclass defines `get_read_tasks`."""
 
@@ -57,11 +66,13 @@ class Datasource:
         """Returns the source's name in plans."""
         return type(self).__name__.removesuffix("Datasource")
 
+    @ray_keywords(hints="per_task_row_limit data_context")  # They only let a source read less, or size its tasks.
     def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
         """Returns the read tasks of the source, about as many as requested if possible. It is called for each run."""
         raise NotImplementedError
 
 
+@refuse_attributes("combine")
 @dataclass(frozen=True, slots=True)
 class WriteResult(Generic[T]):
     """What was written, and what each call of `Datasink.write` returned."""
@@ -71,6 +82,7 @@ class WriteResult(Generic[T]):
     write_returns: list[T]
 
 
+@refuse_attributes("min_bytes_per_write")
 class Datasink(Generic[T]):
     """The base class of sinks. A subclass defines `write`, which workers call on copies of the sink. The other methods run in the calling program."""
 
@@ -100,6 +112,11 @@ class Datasink(Generic[T]):
         """Is called when the run fails or is interrupted."""
 
 
+@refuse_attributes(
+    "batch_to_arrow_block batch_to_block batch_to_pandas_block block_type builder count drop get_metadata max mean merge_sorted_blocks min "
+    "random_shuffle rename_columns sample slice sort sort_and_partition sum sum_of_squared_diffs_from_mean take to_block to_default top_n "
+    "upsert_column zip"
+)
 @dataclass(frozen=True, slots=True)
 class BlockAccessor:
     """Converts a block to other formats."""
@@ -127,6 +144,25 @@ class BlockAccessor:
         """Returns a DataFrame."""
         return formats.to_frame(self._block)
 
-    def to_numpy(self) -> dict[str, Array]:
-        """Returns a dict of arrays."""
-        return dict(formats.to_batch(self._block, "numpy"))
+    def to_numpy(self, columns: str | Sequence[str] | None = None) -> Batch:
+        """Returns a dict with the arrays of some columns or of all. For a single name, it returns that array."""
+        if isinstance(columns, str):
+            return self.to_numpy([columns])[columns]
+        return formats.to_batch(self._block if columns is None else self.select(columns), "numpy")
+
+    def to_batch_format(self, batch_format: BatchFormat) -> Batch:
+        """Returns a batch of a format."""
+        formats.check_format(batch_format)
+        return formats.to_batch(self._block, batch_format)
+
+    def select(self, columns: Sequence[str]) -> Block:
+        """Returns a block with these columns."""
+        return tables.select(self._block, columns)
+
+    def schema(self) -> pa.Schema:
+        """Returns the Arrow schema."""
+        return self._block.schema
+
+    def size_bytes(self) -> int:
+        """Returns the size in memory."""
+        return int(self._block.nbytes)

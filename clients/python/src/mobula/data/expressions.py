@@ -11,6 +11,7 @@ import reprlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Literal, NoReturn
 
+from mobula._options import refuse_attributes, unsupported
 from mobula.data._blocks import categories, columns, lists, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.keys import normalized
@@ -71,7 +72,9 @@ def _has_no_values(value: Column) -> bool:
 def _operator(symbol: str, kernel: Kernel, reflected: bool = False) -> Callable[[Expr, object], Expr]:
     def method(self: Expr, other: object) -> Expr:
         left, right = (other, self) if reflected else (self, other)
-        return _call(f"({left!r} {symbol} {right!r})", kernel, (left, right))
+        result = _call(f"({left!r} {symbol} {right!r})", kernel, (left, right))
+        result._operation = symbol, left, right
+        return result
 
     return method
 
@@ -157,6 +160,7 @@ def _is_in(values: Column, members: Column) -> Column:
 _and, _or = functools.partial(_logical, "and_kleene"), functools.partial(_logical, "or_kleene")
 
 
+@refuse_attributes("data_type expand_projection get_type is_idempotent nullable structurally_equals to_field to_pyarrow")
 class Expr:
     """An expression, built from `col`, `lit` and operators. A division of two integers gives an integer, rounded toward zero, as in SQL."""
 
@@ -165,6 +169,16 @@ class Expr:
     ) -> None:
         self._text, self._value, self._needs = text, value, needs
         self.name = name or text
+        self._operation: tuple[builtins.str, object, object] | None = None  # the symbol and the operands, if an operator has built it
+
+    def _equal_columns(self) -> builtins.list[tuple[builtins.str, builtins.str]]:
+        """Returns the pairs of columns that the condition of a join requires to be equal."""
+        match self._operation:
+            case "&", Expr() as left, Expr() as right:
+                return left._equal_columns() + right._equal_columns()
+            case "==", _Column() as first, _Column() as second:
+                return [(first._text, second._text)]
+        raise ValueError(f'the condition of a join must consist of comparisons such as col("a") == col("b"), joined by &, not {self}')
 
     def evaluate(self, block: Block) -> Column:
         """Returns the value for each row of an Arrow table."""
@@ -191,11 +205,33 @@ class Expr:
     __lt__, __le__ = _comparison("<", "less"), _comparison("<=", "less_equal")
     __gt__, __ge__ = _comparison(">", "greater"), _comparison(">=", "greater_equal")
     __eq__, __ne__ = _operator("==", "equal"), _operator("!=", "not_equal")  # type: ignore[assignment]
-    power = __pow__ = _operator("**", functools.partial(_checked, "power"))
-    __invert__, is_null, is_not_null, cast = map(_method, ("invert", "is_null", "is_valid", "cast"))
+    __pow__ = _operator("**", functools.partial(_checked, "power"))
+    __invert__, is_null, is_not_null = map(_method, ("invert", "is_null", "is_valid"))
     ceil, floor, round, trunc, sign = map(_method, ("ceil", "floor", "round", "trunc", "sign"))
     exp, ln, log2, log10 = map(_method, ("exp", "ln", "log2", "log10"))
     sin, cos, tan, asin, acos, atan = map(_method, ("sin", "cos", "tan", "asin", "acos", "atan"))
+
+    def cast(self, *args: object, **kwargs: object) -> Expr:
+        """The value with another type. The arguments are those of Arrow's function: ``target_type`` and ``safe``."""
+        return _method("cast")(self, *args, **kwargs)
+
+    def power(self, other: object = None, *, exponent: object = None) -> Expr:
+        """The value raised to a power, which has either name."""
+        if (other is None) == (exponent is None):
+            raise TypeError("power needs one exponent")
+        return self ** (other if exponent is None else exponent)
+
+    def is_nan(self) -> Expr:
+        """Whether the value is NaN."""
+        return _method("is_nan")(self)
+
+    def is_inf(self) -> Expr:
+        """Whether the value is infinite."""
+        return _method("is_inf")(self)
+
+    def is_finite(self) -> Expr:
+        """Whether the value is neither infinite nor NaN."""
+        return _method("is_finite")(self)
 
     def negate(self, *args: object, **kwargs: Any) -> Expr:
         """The negated value. The arguments are passed to Arrow's function."""
@@ -283,6 +319,11 @@ class _Star(Expr):
 class _Namespace:
     def __init__(self, expr: Expr) -> None:
         self._expr = expr
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise unsupported(f"the function {name} of expressions", error=AttributeError)
 
 
 def _trim(kernel: str) -> Callable[..., Expr]:
@@ -421,7 +462,10 @@ class _Types:
     """Arrow's types: ``DataType.int64()`` is ``pyarrow.int64()``."""
 
     def __getattr__(self, name: str) -> Callable[..., pa.DataType]:
-        make: Callable[..., pa.DataType] = getattr(pa, {"bool": "bool_", "list": "list_", "fixed_size_list": "list_", "map": "map_"}.get(name, name))
+        arrow_name = {"bool": "bool_", "list": "list_", "fixed_size_list": "list_", "map": "map_"}.get(name, name)
+        make: Callable[..., pa.DataType] | None = getattr(pa, arrow_name, None)
+        if make is None:
+            raise unsupported(f"DataType.{name}", error=AttributeError)
         return make
 
     def from_arrow(self, arrow_type: pa.DataType) -> pa.DataType:

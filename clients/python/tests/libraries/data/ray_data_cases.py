@@ -1,4 +1,4 @@
-"""Small uses of Ray Data. What Ray 2.60 answered to each is in ray_data_answers.json; record_ray_data.py writes that file."""
+"""Small uses of Ray Data. What Ray 2.60 or 2.61 answered to each is in ray_data_answers.json; record_ray_data.py writes that file."""
 
 import datetime
 import fractions
@@ -76,6 +76,29 @@ def cases(package, folder):
 
     def ids(datasets):
         return [[row["id"] for row in part.take_all()] for part in datasets]
+
+    def texts():
+        return table(t=["to be or not to be", "a bee or two", "be"])
+
+    def named(kind, template, dataset=None, **options):
+        class Names(importlib.import_module(f"{package}.data.datasource").FilenameProvider):
+            def get_filename_for_task(self, write_uuid, task_index):
+                return template % task_index
+
+        name = f"named{kind}{len(template)}"
+        saved(name, (dataset or sales()).repartition(1), kind, filename_provider=Names(), **options)
+        return sorted(str(path.relative_to(folder / name)) for path in (folder / name).rglob("*") if path.is_file())
+
+    def levels():
+        return pd.CategoricalDtype(["c", "a"], ordered=True)
+
+    def categories(dataset, name):
+        values = dataset.take_batch(5, batch_format="pyarrow")[name]
+        return values.to_pylist(), values.type.ordered
+
+    @ex.udf(return_dtype=importlib.import_module(f"{package}.data.datatype").DataType.int64())
+    def size(values):
+        return pa.array([len(values)] * len(values))
 
     class Add:
         def __init__(self, amount):
@@ -182,5 +205,48 @@ def cases(package, folder):
         "Tokenizer": lambda: pre.Tokenizer(["k"]).transform(table(k=["a b", "c"])),
         "UniformKBinsDiscretizer": lambda: pre.UniformKBinsDiscretizer(["x"], 3).fit_transform(sales()),
         "Chain": lambda: pre.Chain(pre.MinMaxScaler(["x"]), pre.Concatenator(["n", "x"], dtype=np.float32)).fit_transform(sales()).take_batch(2),
+        "CountVectorizer": lambda: (
+            pre.CountVectorizer(["t"]).fit(texts()).transform_batch(pd.DataFrame({"t": ["be be to or or or not two two x"]})).map(list)
+        ),
+        "CountVectorizer with options": lambda: pre.CountVectorizer(["t"], tokenization_fn=list, max_features=3).fit(texts()).stats_,
+        "HashingVectorizer": lambda: pre.HashingVectorizer(["t"], 7).transform(texts()),
+        "HashingVectorizer with options": lambda: pre.HashingVectorizer(["t"], 5, tokenization_fn=list, output_columns=["v"]).transform(texts()),
+        "FeatureHasher": lambda: pre.FeatureHasher(["a", "b", "c"], 2, "v").transform(table(a=[1, 2], b=[10, 20], c=[100, 0])),
+        "Categorizer with dtypes": lambda: categories(pre.Categorizer(["k"], dtypes={"k": levels()}).fit_transform(table(k=["a", "c"])), "k"),
+        "labels of bins": lambda: categories(pre.UniformKBinsDiscretizer(["x"], 2, dtypes={"x": levels()}).fit_transform(sales()), "x"),
+        "repeated edges": lambda: pre.CustomKBinsDiscretizer(["x"], [0, 2, 2, 9], duplicates="drop").transform(sales()),
+        "fit_status": lambda: [
+            each.fit_status().value
+            for each in (pre.Tokenizer(["k"]), pre.MinMaxScaler(["x"]), pre.Chain(pre.MinMaxScaler(["x"]).fit(sales()), pre.MinMaxScaler(["n"])))
+        ],
+        "columns of preprocessors": lambda: [
+            (each.get_input_columns(), each.get_output_columns())
+            for each in (pre.MinMaxScaler(["x"], ["y"]), pre.Concatenator(["x"]), pre.LabelEncoder("k"))
+        ],
+        "TopKUnique": lambda: holes().aggregate(
+            agg.TopKUnique("k", 3), agg.TopKUnique("n", 2), agg.TopKUnique("n", 2, ignore_nulls=True, alias_name="m")
+        ),
+        "TopKUnique of lists": lambda: table(v=[[1, 2], [3, 3, 3], [1, 2]]).aggregate(
+            agg.TopKUnique("v", 1), agg.TopKUnique("v", 1, False, "e", encode_lists=True)
+        ),
+        "Unique of lists": lambda: sorted(table(v=[[1, 2], [3], [2]]).aggregate(agg.Unique("v", encode_lists=True))["unique(v)"]),
+        "ApproximateQuantile": lambda: holes().aggregate(agg.ApproximateQuantile("n", [0, 0.3, 0.5, 1])),
+        "ApproximateTopK": lambda: holes().aggregate(agg.ApproximateTopK("k", 1)),
+        "summary": lambda: table(n=[0, None, 4, 9, 3]).summary().to_pandas(),
+        "with_column of groups": lambda: unordered(sales().groupby("k", 1).with_column("size", size(col("n")))),
+        "join with a condition": lambda: unordered(
+            table(id=[1, 1, 2], a=[5, 6, 7]).join(table(id=[1, 2], b=[6, 8]), "full_outer", 1, condition=col("b") == col("a"))
+        ),
+        "mix": lambda: table(id=[1, 2, 3, 4]).mix(table(id=[5, 6, 7, 8])),
+        "kinds of floats": lambda: table(x=[1.0, float("inf"), float("nan"), None]).with_columns(
+            {"n": col("x").is_nan(), "i": col("x").is_inf(), "f": col("x").is_finite()}
+        ),
+        "names of files": lambda: named("csv", "a%d.csv"),
+        "names of Parquet files": lambda: named("parquet", "a%d.parquet", partition_cols=["k"], mode=d.SaveMode.OVERWRITE),
+        "template of names": lambda: named("parquet", "a%d_{i}.parquet", mode=d.SaveMode.OVERWRITE),
+        "names of images": lambda: named("images", "a%d.png", d.from_numpy(np.ones((2, 4, 4, 3), "uint8")), column="data"),
+        "tensors from bytes": lambda: d.read_parquet(
+            saved("tb", table(v=[bytes(range(4))]), "parquet"), tensor_column_schema={"v": (np.uint8, (2, 2))}
+        ),
         "not fitted": lambda: pre.StandardScaler(["x"]).transform(sales()),
     }

@@ -247,3 +247,21 @@ def test_a_sort_in_several_partitions_takes_times_that_python_cannot_hold(monkey
     numbers = pa.array([largest - i % 7 for i in range(1000)], f"int{kind.bit_width}")
     result = data.from_arrow(pa.table({"t": numbers.cast(kind)})).sort("t").iter_batches(batch_format="pyarrow")
     assert pa.concat_tables(result)["t"].cast(numbers.type).to_pylist() == sorted(numbers.to_pylist())
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(("how", "words"), [("inner", "INNER"), ("full_outer", "FULL"), ("left_anti", "ANTI")])
+def test_join_with_a_condition(how, words, seed):
+    left = random_table(seed).select(["k", "row", "n", "f"])
+    right = random_table(seed + 100, 40).select(["k", "row", "n", "f"]).rename_columns(["k", "other", "m", "g"])
+    names = ["row"] if how == "left_anti" else ["row", "other", "n", "m"]
+    expected = sql(f"SELECT {', '.join(names)} FROM l {words} JOIN r ON l.k = r.k AND n = m AND f = g ORDER BY {ordered(names)}", l=left, r=right)
+    ours, condition = data.from_arrow(left, override_num_blocks=3), (col("n") == col("m")) & (col("g") == col("f"))
+    joined = ours.join(data.from_arrow(right), how, 3, "k", condition=condition, validate_schemas=True, partition_size_hint=1)
+    assert_rows(joined.select_columns(names).sort(names), expected)
+    with pytest.raises(ValueError, match="no column 'absent'"):
+        ours.join(ours, on="absent", validate_schemas=True)
+    with pytest.raises(ValueError, match="must consist of comparisons"):
+        ours.join(ours, on="k", condition=col("n") < col("m"))
+    with pytest.raises(ValueError, match="exactly one of them"):
+        ours.join(ours, how, 1, "k", condition=col("n") == col("row")).count()

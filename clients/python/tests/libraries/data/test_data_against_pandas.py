@@ -12,7 +12,7 @@ import mobula
 from mobula import data
 from mobula.data.aggregate import Max, Min
 from mobula.data.expressions import col
-from mobula.data.preprocessors import OrdinalEncoder, StandardScaler
+from mobula.data.preprocessors import OrdinalEncoder, SimpleImputer, StandardScaler
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -79,6 +79,7 @@ def test_the_order_survives_functions_copies_and_parquet(tmp_path):
     dataset.map(dict.copy).map_batches(dict.copy).with_column("size", col("size")).write_parquet(tmp_path)
     assert data.read_parquet(tmp_path).sort("size").take_all() == rows(frame.sort_values(["size", "row"]))
     assert pd.read_parquet(tmp_path)["size"].dtype == frame["size"].dtype
+    assert SimpleImputer(["size"], "constant", "small").transform_batch(frame).equals(frame.fillna({"size": "small"}))
 
 
 def test_the_intervals_of_cut_are_keys():

@@ -54,7 +54,7 @@ class Defined(Exception):
     [
         (same, {"num_cpus": 0.5, "num_gpus": 0, "memory": 1024, "resources": {"token": 1}, "runtime_env": {"env_vars": {"A": "b"}}}),
         (same, {"accelerator_type": "T4", "label_selector": {"zone": "a"}, "scheduling_strategy": "SPREAD"}),
-        (same, {"max_calls": 1, "max_retries": 7, "retry_exceptions": [OSError]}),
+        (same, {"fallback_strategy": [{"label_selector": {"zone": "b"}}], "max_calls": 1, "max_retries": 7, "retry_exceptions": [OSError]}),
         (Same, {"max_restarts": 7, "max_task_retries": 8, "max_concurrency": 9, "resources": {"token": 1}}),
     ],
 )
@@ -85,6 +85,8 @@ def test_every_operator_hands_on_its_options(node, tmp_path):
         lambda **options: rows.with_column("a", col("id"), **options),
         lambda **options: rows.with_columns({"a": col("id")}, **options),
         lambda **options: rows.groupby("id").map_groups(same, **options),
+        lambda **options: rows.groupby("id").with_column("a", col("id"), **options),
+        rows.shuffle_batches,
         lambda **options: rows.streaming_train_test_split(0.5, **options)[0],
         lambda **options: preprocessors.Normalizer(["id"]).transform(rows, **options),
         *(lambda write=write, **options: write(folder, **options) for write in (rows.write_csv, rows.write_json, rows.write_parquet)),
@@ -115,6 +117,7 @@ def test_strategies_and_limits_set_the_number_of_workers(node):
     limits = data.ExecutionResources.for_limits(cpu=3, gpu=1, object_store_memory=1 << 22)
     assert limits.copy(cpu=1, gpu=2, object_store_memory=3) == data.ExecutionResources(cpu=1, gpu=2, object_store_memory=3)
     assert [width(same, limits), width(same, None, data.ExecutionResources(cpu=2))] == [3, 2]
+    assert width(same, data.ExecutionResources.inf().copy(memory=2048), memory=1024) == 2
     run = workers(same, limits)[1]
     assert run.stats.budget_bytes == 1 << 22
     assert run.width(data.range(1).map_batches(same, num_gpus=0.25, concurrency=9)._plan.compute) == 1  # The node has no GPU.

@@ -23,14 +23,16 @@ from mobula._runtime_env import fields
 # Programs receive instances of these classes and never create them, so their constructors are not compared.
 CREATED_BY_THE_LIBRARY = {
     "core": "",
-    "data": "Dataset MaterializedDataset DataIterator GroupedData Schema",
+    "data": "Dataset MaterializedDataset DataIterator GroupedData Schema DatasetSummary Expr",
     "train": "ReportedCheckpoint Backend",
     "tune": "Trial",
     "serve": "Application Deployment DeploymentHandle DeploymentResponse DeploymentResponseGenerator DeploymentStatusOverview ReplicaContext "
     "BackPressureError DeploymentUnavailableError ReplicaUnavailableError RequestCancelledError",
 }
 # Released versions of Mobula have fixed another order for the fields of these classes. The manual states that limit.
-OWN_ORDER = {"JobConfig", "Result", "RunConfig", "ScalingConfig"}
+OWN_ORDER = {"JobConfig", "Result", "RunConfig", "ScalingConfig", "BlockMetadata", "DataContext", "ExecutionOptions", "ExecutionResources.copy"}
+# Released versions have given one parameter of these another name, at the same position.
+OWN_ORDER |= {"Expr.power", "PathPartitionFilter", "ValueCounter.combine"}
 # Parameters that the core accepts and does not read.
 CORE_HINTS = {
     ("JobConfig.set_runtime_env", "validate"),  # init always validates the environment.
@@ -162,7 +164,7 @@ class Comparison:
                     self.problems.append(f"{path}(**{name}): raises a bare TypeError")
             elif name not in covered and not refuses_others:
                 self.problems.append(f"{path}({name}): " + (f"may be swallowed by **{rest.name}" if rest else "raises a bare TypeError"))
-            elif kind == "POSITIONAL_OR_KEYWORD" and positional[index : index + 1] not in ([], [name]) and value.__name__ not in OWN_ORDER:
+            elif kind == "POSITIONAL_OR_KEYWORD" and positional[index : index + 1] not in ([], [name]) and value.__qualname__ not in OWN_ORDER:
                 self.problems.append(f"{path}({name}): a positional argument would become {positional[index]}")
 
 

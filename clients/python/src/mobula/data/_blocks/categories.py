@@ -40,7 +40,8 @@ def _chunks(values: Column) -> list[Column]:
 
 def _labels(categories: Column) -> list[str | None]:
     """Returns a hashable value for each category. Arrow cannot hash all types, for example the intervals of ``pandas.cut``."""
-    return [None if value is None else repr(value) for value in getattr(categories, "storage", categories).to_pylist()]
+    plain = categories.storage if isinstance(categories, pa.ExtensionArray) else categories
+    return [None if value is None else repr(value) for value in plain.to_pylist()]
 
 
 def lists_of(pieces: Sequence[Column]) -> list[Column]:

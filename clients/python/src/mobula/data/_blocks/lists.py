@@ -59,3 +59,10 @@ def map_part(values: Column, part: int) -> Column:
     maps = columns.whole(values)
     entries = pa.ListArray.from_arrays(pa.array(maps.offsets.to_numpy()), maps.values, mask=maps.is_null())
     return _like(entries, _lengths(entries), entries.flatten().field(part))
+
+
+def elements(values: Column) -> Column:
+    """Returns the elements of all lists or vectors in a column. A column of other values stays as it is."""
+    if columns.special(values.type) == columns.RAGGED:
+        return columns.whole(values).storage.flatten()[0].flatten()
+    return _checked(values).flatten() if columns.is_list(values.type) or columns.special(values.type) == columns.TENSOR else values

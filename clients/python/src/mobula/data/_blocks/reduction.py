@@ -15,6 +15,8 @@ from mobula.data._lazy import np, pa, pc
 
 def reduce(ids: Array, count: int, values: Column, function: str, skip_nulls: bool) -> Column:
     """Returns an aggregate function of Arrow for each group. ``ids`` has each row's group, and every group below ``count`` has a row."""
+    if pa.types.is_duration(values.type) and function in ("min", "max"):  # which Arrow lacks
+        return reduce(ids, count, values.cast(pa.int64()), function, skip_nulls).cast(values.type)
     options: Any = None if function == "count" else pc.ScalarAggregateOptions(skip_nulls=skip_nulls)
     if count == 1:
         return pa.repeat(pc.call_function(function, [values], options), 1)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from mobula._calls.options import check_actor, check_task
+from mobula._options import ray_keywords
 from mobula.data._arguments import check_count, check_known
 
 if TYPE_CHECKING:
@@ -23,8 +24,13 @@ class TaskPoolStrategy:
         check_count("the number of tasks", self.size)
 
 
+# The hints limit Ray's buffers. Here the run's memory budget does that.
+@ray_keywords(hints="max_input_bytes_per_actor max_num_output_bytes_per_actor max_num_outputs_per_actor")
 class ActorPoolStrategy:
-    """Run in ``size`` actors, or in a pool that grows from ``initial_size`` or ``min_size`` to ``max_size`` while all of its actors are busy."""
+    """Run in ``size`` actors, or in a pool that grows from ``initial_size`` or ``min_size`` to ``max_size`` while all of its actors are busy.
+
+    With ``enable_true_multi_threading``, each actor makes up to ``max_concurrent_calls_per_actor`` calls at a time. Otherwise it makes one.
+    """
 
     def __init__(
         self,
@@ -34,6 +40,8 @@ class ActorPoolStrategy:
         size: int | None = None,
         initial_size: int | None = None,
         max_tasks_in_flight_per_actor: int | None = None,
+        max_concurrent_calls_per_actor: int | None = None,
+        enable_true_multi_threading: bool | None = None,
     ) -> None:
         if size is not None and (min_size, max_size, initial_size) != (None, None, None):
             raise ValueError("a pool has either a size, or min_size, max_size and initial_size")
@@ -45,6 +53,8 @@ class ActorPoolStrategy:
         self.max_size = size or max_size
         check_count("max_tasks_in_flight_per_actor", max_tasks_in_flight_per_actor)
         self.max_tasks_in_flight_per_actor = max_tasks_in_flight_per_actor or 2
+        check_count("max_concurrent_calls_per_actor", max_concurrent_calls_per_actor)
+        self.max_concurrent_calls_per_actor, self.enable_true_multi_threading = max_concurrent_calls_per_actor, enable_true_multi_threading
 
 
 class ComputeOptions(TypedDict, total=False):
@@ -58,6 +68,7 @@ class ComputeOptions(TypedDict, total=False):
     resources: dict[str, float] | None
     accelerator_type: str | None
     label_selector: dict[str, str] | None
+    fallback_strategy: list[dict[str, Any]] | None
     runtime_env: dict[str, Any] | None
     scheduling_strategy: SchedulingStrategyT
     max_calls: int | None
@@ -84,6 +95,10 @@ class Compute:
         options.pop("ray_remote_args", None)
         strategy = _strategy(options.pop("compute", None), options.pop("concurrency", None), is_class)
         if isinstance(strategy, ActorPoolStrategy):
+            if strategy.enable_true_multi_threading is False:
+                options.pop("max_concurrency", None)
+            elif strategy.enable_true_multi_threading and strategy.max_concurrent_calls_per_actor:
+                options["max_concurrency"] = strategy.max_concurrent_calls_per_actor
             check_actor(options, in_options=False)
         elif is_class:
             raise ValueError(f"{operator} runs a class in actors: give concurrency=n or compute=ActorPoolStrategy(...)")

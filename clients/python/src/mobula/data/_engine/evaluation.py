@@ -16,11 +16,13 @@ from typing import Any, TypeAlias
 
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.columns import Column
+from mobula.data._blocks.keys import Groups, Order
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import Compute
+from mobula.data._engine.exchange import ByKey
 from mobula.data._engine.functions import Function
 from mobula.data._engine.parts import Part, Work
-from mobula.data._engine.plan import Node, Producer, then
+from mobula.data._engine.plan import Map, Node, Producer, then
 from mobula.data._engine.run import Run
 from mobula.data._engine.sampling import Seeds, lots
 from mobula.data._engine.task import RESIZE, Step, TaskContext
@@ -91,15 +93,35 @@ def _with_generated(makers: Mapping[str, Callable[[int, int], Column]], first_ro
     yield block
 
 
-def evaluated(source: Node, name: str, operation: Callable[[Block], Block], needs: Iterable[Dependency], options: Mapping[str, Any]) -> Node:
-    """Returns the node that applies an operation with expressions to each block. Expressions that call a class are evaluated in actors."""
+def evaluated(
+    source: Node,
+    name: str,
+    operation: Callable[[Block], Block],
+    needs: Iterable[Dependency],
+    options: Mapping[str, Any],
+    groups: Order | None = None,
+    partitions: int | None = None,
+) -> Node:
+    """Returns the node that applies an operation with expressions to each block. Expressions that call a class are evaluated in actors.
+
+    With ``groups``, each block has the rows of one key, and the keys are spread over at least ``partitions`` tasks.
+    """
     needs = list(dict.fromkeys(needs))
     generated, classes = [each for each in needs if isinstance(each, Generated)], [each for each in needs if isinstance(each, Function)]
     apply = partial(_evaluate, operation, [each.name for each in generated])
     steps = [Step(name, apply, prepare=partial(_construct, classes), unit="any")]
+    source, compute = _Generate(source, generated) if generated else source, Compute.of(name, options, is_class=bool(classes))
+    if groups is not None:
+        grouped = ByKey("GroupBy", [(source, groups)], groups.sort, partitions)
+        return Map(grouped, [Step("", partial(_in_groups, groups.names)), *steps, RESIZE], compute, whole=True)
     if limits := [each.rows for each in needs if isinstance(each, FewRows)]:
         steps = [Step("", partial(_in_pieces, min(limits)), keeps_rows=True, unit="row"), *steps, RESIZE]
-    return then(_Generate(source, generated) if generated else source, steps, Compute.of(name, options, is_class=bool(classes)))
+    return then(source, steps, compute)
+
+
+def _in_groups(keys: Sequence[str], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    block = tables.concat(list(blocks))
+    yield from Groups(block, keys).each(block) if len(block) else [block]
 
 
 def _in_pieces(rows: int, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal, TypeAlias, get_args
 
 from mobula.data._blocks import categories, columns, tables
 from mobula.data._blocks.columns import Column
@@ -73,13 +73,34 @@ def _results(keys: Sequence[str], aggregations: Sequence[Aggregation], block: Bl
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """Joins two blocks. The rows of the result are in the order of their keys."""
+    """Joins two blocks. The rows of the result are in the order of their keys.
+
+    ``also_equal`` has pairs of columns, one from each side, that must be equal too. Unlike a pair of keys, both stay in the result.
+    """
 
     how: JoinType
     left: Order
     right: Order
     left_suffix: str
     right_suffix: str
+    also_equal: Sequence[tuple[str, str]] = ()
+
+    def __post_init__(self) -> None:
+        if self.how not in get_args(JoinType):
+            raise ValueError(f"join_type must be one of {', '.join(get_args(JoinType))}, not {self.how!r}")
+        if not self.left.names or len(self.left.names) != len(self.right.names):
+            raise ValueError(f"a join needs the same number of keys on both sides, not {self.left.names} and {self.right.names}")
+
+    def _matches(self, left: Block, right: Block) -> Matches:
+        lefts, rights = list(self.left.names), list(self.right.names)
+        for pair in self.also_equal if len(left) and len(right) else ():
+            own, other = pair if pair[0] in left.column_names else pair[::-1]
+            tables.check_columns([*left.column_names, *right.column_names], pair)
+            if own in right.column_names or other in left.column_names:
+                raise ValueError(f"the condition of a join compares {own!r} and {other!r}, so each side must have exactly one of them")
+            lefts.append(own)
+            rights.append(other)
+        return Matches(replace(self.left, names=lefts).keys(left), replace(self.right, names=rights).keys(right))
 
     def __call__(self, left: Block, right: Block) -> Block:
         left, right = _with_keys(left, self.left), _with_keys(right, self.right)
@@ -87,7 +108,7 @@ class Join:
             left = candidates(left, self.left, right, self.right)
         if self.how not in ("right_outer", "right_anti", "full_outer"):
             right = candidates(right, self.right, left, self.left)
-        matches = Matches(self.left.keys(left), self.right.keys(right))
+        matches = self._matches(left, right)
         if self.how.endswith(("semi", "anti")):
             is_left = self.how.startswith("left")
             return (left if is_left else right).take(matches.rows(left=is_left, matched=self.how.endswith("semi")))

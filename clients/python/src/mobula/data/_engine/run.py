@@ -60,7 +60,7 @@ class Run:
 
         limits, excluded = context.execution_options.resource_limits, context.execution_options.exclude_resources
         self._usable = dict(self._total)
-        for name, limit, less in ("CPU", limits.cpu, excluded.cpu), ("GPU", limits.gpu, excluded.gpu):
+        for name, limit, less in ("CPU", limits.cpu, excluded.cpu), ("GPU", limits.gpu, excluded.gpu), ("memory", limits.memory, excluded.memory):
             self._usable[name] = min(self._total.get(name, 0) - (less or 0), math.inf if limit is None else limit)
         self.cpus = max(1, int(self._usable["CPU"]))
         stores = self._session.limits.store_bytes * len(self._nodes) - (excluded.object_store_memory or 0)

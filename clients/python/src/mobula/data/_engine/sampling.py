@@ -8,17 +8,19 @@ from __future__ import annotations
 
 import enum
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TypeAlias
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.data._arguments import check_count
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import Compute
 from mobula.data._engine.exchange import Exchange
-from mobula.data._engine.parts import Part, Work, count_rows
+from mobula.data._engine.parts import Part, Slicer, Work, count_rows, gather
 from mobula.data._engine.plan import Node, Producer
 from mobula.data._engine.run import Run
 from mobula.data._lazy import np
@@ -26,6 +28,8 @@ from mobula.data._lazy import np
 _LOT = "lot of the shuffle"
 
 
+@refuse_attributes("create_seed_config get_seed_tuple use_timestamp_as_default")
+@ray_keywords(hints="use_timestamp_as_default")  # Without a seed, each run is different either way.
 @dataclass(frozen=True, slots=True)
 class RandomSeedConfig:
     """The seed of a random operator.
@@ -145,3 +149,41 @@ class ShuffleBlocks(_Random):
         parts = list(Exchange(run, self).sides[0])
         for at in np.argsort(lots(self._seeds.draw(), 0, len(parts))):
             yield parts[at]
+
+
+class ShuffleBatches(_Random, Producer):
+    """The rows of each batch in the order of their lots. Without a size, each block is a batch."""
+
+    name = "ShuffleBatches"
+
+    def __init__(self, source: Node, seed: Seed, size: int | None, compute: Compute) -> None:
+        super().__init__(source, seed)
+        self._size, self.compute = size, compute
+
+    def rows(self) -> int | None:
+        return self.inputs[0].rows()
+
+    def work(self, run: Run) -> Iterator[Work]:
+        seed, first_row = self._seeds.draw(), 0
+        for parts in _whole_batches(self.inputs[0].parts(run), self._size or 1):
+            rows = count_rows(parts)
+            yield Work(partial(_shuffled_batches, seed, self._size or rows, first_row, parts), rows, parts[0].ref)
+            first_row += rows
+
+
+def _whole_batches(parts: Iterator[Part], size: int) -> Iterator[list[Part]]:
+    """Yields about one block at a time, cut at a multiple of ``size`` rows, and then the remaining rows."""
+    held: list[Part] = []
+    for part in parts:
+        slicer = Slicer([*held, part])
+        ready = slicer.take((count_rows(held) + part.rows) // size * size)
+        held = slicer.take(size)
+        if ready:
+            yield ready
+    if held:
+        yield held
+
+
+def _shuffled_batches(seed: int, size: int, first_row: int, parts: Sequence[Part]) -> Iterator[Block]:
+    block = gather(parts)
+    yield tables.take(block, np.lexsort((lots(seed, first_row, len(block)), np.arange(len(block)) // size)))

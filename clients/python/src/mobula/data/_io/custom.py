@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Unpack
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.data._arguments import check_known, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.formats import Batch, Row
@@ -23,11 +24,14 @@ if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
 
 
+@refuse_attributes("resolve_compression")
+@ray_keywords(hints="meta_provider schema")  # The files are listed with their sizes, and the blocks have their own schema.
 class FileBasedDatasource(Datasource):
     """The base class of file readers. A subclass defines ``_read_stream``. Pass the options of its tasks to `read_datasource`."""
 
-    def __init__(self, paths: Paths, **options: Unpack[FileOptions]) -> None:
+    def __init__(self, paths: Paths, *, open_stream_args: Mapping[str, object] | None = None, **options: Unpack[FileOptions]) -> None:
         check_known(type(self).__name__, options, FileOptions.__annotations__.keys() - ReadOptions.__annotations__.keys())
+        options.setdefault("arrow_open_stream_args", open_stream_args)
         refuse_hooks(self, "resolve_compression")
         self._found_files = Files(paths, options)
         if self._found_files.is_node_local:
@@ -46,6 +50,7 @@ class FileBasedDatasource(Datasource):
         with self._open_input_source(open_file.file.filesystem, path, **open_file.stream_args) as stream:
             yield from map(formats.from_batch, self._read_stream(stream, path))
 
+    @ray_keywords(hints="per_task_row_limit data_context")  # They only let a source read less, or size its tasks.
     def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
         reader = copy.copy(self)
         del reader._found_files  # or each task would carry the list of all files
@@ -53,11 +58,16 @@ class FileBasedDatasource(Datasource):
         return [ReadTask(work.make, BlockMetadata(size_bytes=size)) for work, size in pieces]
 
 
+@refuse_attributes("open_output_stream write_block")
+@ray_keywords(refused={"dataset_uuid": None})
 class BlockBasedFileDatasink(FileSink):
     """The base class of file writers. A subclass defines `write_block_to_file`. Pass the options of its tasks to `Dataset.write_datasink`."""
 
-    def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
+    def __init__(
+        self, path: Path, *, file_format: str = "bin", open_stream_args: Mapping[str, object] | None = None, **options: Unpack[WriteOptions]
+    ) -> None:
         check_known(type(self).__name__, options, WriteOptions.__annotations__.keys() - ComputeOptions.__annotations__.keys())
+        options.setdefault("arrow_open_stream_args", open_stream_args)
         refuse_hooks(self, "open_output_stream", "write_block")
         super().__init__(path, file_format, self._encode_file, options)
 
@@ -72,11 +82,14 @@ class BlockBasedFileDatasink(FileSink):
         self.write_block_to_file(BlockAccessor(tables.concat(blocks)), stream)
 
 
+@ray_keywords(refused={"dataset_uuid": None})
 class RowBasedFileDatasink(BlockBasedFileDatasink):
     """The base class of writers that write one file per row. A subclass defines `write_row_to_file`."""
 
-    def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
-        super().__init__(path, file_format=file_format, **one_row_per_file(options))
+    def __init__(
+        self, path: Path, *, file_format: str = "bin", open_stream_args: Mapping[str, object] | None = None, **options: Unpack[WriteOptions]
+    ) -> None:
+        super().__init__(path, file_format=file_format, open_stream_args=open_stream_args, **one_row_per_file(options))
 
     def write_row_to_file(self, row: Row, file: pa.NativeFile) -> None:
         """Writes one file."""

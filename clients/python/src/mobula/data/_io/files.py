@@ -10,12 +10,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Source
-from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Paths, check_shared, find, has_extension
+from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Path, Paths, check_shared, find, has_extension, resolve
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
 
@@ -38,6 +39,8 @@ class Opener:
 Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]
 
 
+@refuse_attributes("get_seed small_chunks_shuffle")
+@ray_keywords(refused={"small_chunks_shuffle": False})
 @dataclass(frozen=True, slots=True)
 class FileShuffleConfig:
     """Shuffles the order of the files. A seed makes the order reproducible.
@@ -91,14 +94,23 @@ def reading(path: str) -> Iterator[None]:
         raise (OSError if isinstance(error, OSError) else ValueError)(f"cannot read {path}: {error}") from None
 
 
+def _several(paths: Paths) -> Sequence[Path]:
+    return [paths] if isinstance(paths, str | os.PathLike) else paths
+
+
 class Files:
     """The files of a source, which are looked for once. ``extensions`` and ``hive`` are the format's defaults."""
 
-    def __init__(self, paths: Paths, options: FileOptions, extensions: Sequence[str] | None = None, *, hive: bool = False) -> None:
+    def __init__(
+        self, paths: Paths, options: FileOptions, extensions: Sequence[str] | None = None, *, hive: bool = False, skipped: Paths = ()
+    ) -> None:
         paths = paths if isinstance(paths, str | os.PathLike) else list(paths)
         extensions = options.get("file_extensions", extensions)
         extensions = [extensions] if isinstance(extensions, str) else extensions
-        self.found = find(paths, options.get("filesystem"), extensions, options.get("ignore_missing_paths", False))
+        filesystem = options.get("filesystem")
+        left_out = {resolve(path, filesystem)[1] for path in _several(skipped)}
+        kept = [path for path in _several(paths) if not left_out or resolve(path, filesystem)[1] not in left_out]
+        self.found = [file for file in find(kept, filesystem, extensions, options.get("ignore_missing_paths", False)) if file.path not in left_out]
         if extensions and "file_extensions" in options:
             self.found = [file for file in self.found if has_extension(file.path, extensions)]
         if choose := options.get("partition_filter"):

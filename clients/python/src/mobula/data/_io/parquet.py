@@ -17,7 +17,7 @@ from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Source
 from mobula.data._io.files import Files, reading, with_constants
 from mobula.data._io.paths import File
-from mobula.data._lazy import pa
+from mobula.data._lazy import np, pa
 
 _FOOTERS_AT_ONCE = 16
 
@@ -67,6 +67,15 @@ def _with_tensors(block: Block) -> Block:
         if metadata.get(b"ARROW:extension:name", b"").startswith(b"ray.data.arrow_tensor") and shape.startswith(b"["):
             kind = pa.fixed_shape_tensor(field.type.value_type, json.loads(shape))
             block = block.set_column(at, field.name, kind.wrap_array(columns.whole(block.column(at)).cast(kind.storage_type)))
+    return block
+
+
+def tensors_from_bytes(layouts: Mapping[str, tuple[Any, tuple[int, ...]]], block: Block) -> Block:
+    """Converts columns whose values are the bytes of arrays. ``layouts`` has the type and the shape for each."""
+    for name, (kind, shape) in layouts.items():
+        dtype = kind.to_pandas_dtype() if isinstance(kind, pa.DataType) else kind
+        arrays = [None if raw is None else np.frombuffer(raw, dtype).reshape(shape) for raw in columns.to_list(block[name])]
+        block = tables.with_column(block, name, columns.to_arrow(arrays))
     return block
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import glob
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -9,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 from urllib.parse import unquote
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula._program.remote import first_unshared, gateway
 from mobula.data._io import copied
 
@@ -109,6 +111,15 @@ def _is_hidden(name: str) -> bool:
     return name.startswith(".") or (name.startswith("_") and "=" not in name)
 
 
+class PartitionStyle(enum.StrEnum):
+    """The styles of a `Partitioning`."""
+
+    HIVE = "hive"
+    DIRECTORY = "dir"
+
+
+@refuse_attributes("filesystem normalized_base_dir null_fallback resolved_filesystem to_pyarrow")
+@ray_keywords(refused={"filesystem": None, "null_fallback": NULL_FOLDER})
 @dataclass(frozen=True, slots=True)
 class Partitioning:
     """How the folders below ``base_dir`` encode columns: as ``year=2024/`` ("hive"), or as ``2024/`` with ``field_names`` ("dir").
@@ -116,7 +127,7 @@ class Partitioning:
     The values are text, unless ``field_types`` names int, float or bool.
     """
 
-    style: Literal["hive", "dir"] = "hive"
+    style: PartitionStyle | Literal["hive", "dir"] = "hive"
     base_dir: Path | None = None
     field_names: Sequence[str | None] | None = None
     field_types: Mapping[str, type] | None = None
@@ -147,6 +158,8 @@ class Partitioning:
         return None if text == NULL_FOLDER else text.lower() == "true" if kind is bool else kind(text)
 
 
+@refuse_attributes("parser")
+@ray_keywords(refused={"path_partition_parser": None})
 @dataclass(frozen=True, slots=True)
 class PathPartitionFilter:
     """Selects files by the partition values in their paths."""
@@ -155,9 +168,10 @@ class PathPartitionFilter:
     filter_fn: Callable[[dict[str, object]], bool]
 
     @staticmethod
+    @ray_keywords(refused={"filesystem": None, "null_fallback": NULL_FOLDER})
     def of(
         filter_fn: Callable[[dict[str, object]], bool],
-        style: Literal["hive", "dir"] = "hive",
+        style: PartitionStyle | Literal["hive", "dir"] = "hive",
         base_dir: Path | None = None,
         field_names: Sequence[str] | None = None,
         field_types: Mapping[str, type] | None = None,
@@ -165,5 +179,9 @@ class PathPartitionFilter:
         """Returns the filter for a function and the fields of a `Partitioning`."""
         return PathPartitionFilter(Partitioning(style, base_dir, field_names, field_types), filter_fn)
 
+    def apply(self, path: str) -> bool:
+        """Reports whether a file is selected."""
+        return self.filter_fn(self.partitioning.parse(path))
+
     def __call__(self, paths: list[str]) -> list[str]:
-        return [path for path in paths if self.filter_fn(self.partitioning.parse(path))]
+        return [path for path in paths if self.apply(path)]

@@ -19,8 +19,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal
 from urllib.parse import quote
 
+from mobula._options import unsupported
 from mobula._runtime_env.copies import warn_if_temporary
-from mobula.data._arguments import check_count
+from mobula.data._arguments import check_count, refuse_hooks
 from mobula.data._blocks import formats, tables, unify
 from mobula.data._blocks.keys import Groups
 from mobula.data._blocks.tables import Block
@@ -28,6 +29,7 @@ from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.task import TaskContext
 from mobula.data._io.encoders import Append, Decoder, Encoder, with_schema, without_pickles
+from mobula.data._io.filenames import FilenameProvider, default_name, provided_names
 from mobula.data._io.paths import COMPRESSIONS, NULL_FOLDER, Path, files_below, resolve
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
@@ -44,12 +46,17 @@ _UNFINISHED = ".writing-"
 
 
 class SaveMode(enum.StrEnum):
-    """What a write does if its folder already has files: append, overwrite them after it has succeeded, do nothing, or raise ValueError."""
+    """What a write does if its folder already has files: append, overwrite them after it has succeeded, do nothing, or raise ValueError.
+
+    CREATE and UPSERT are for the table formats that only Ray writes.
+    """
 
     APPEND = "append"
     OVERWRITE = "overwrite"
     IGNORE = "ignore"
     ERROR = "error"
+    CREATE = "create"
+    UPSERT = "upsert"
 
 
 class WriteOptions(ComputeOptions, total=False):
@@ -60,6 +67,7 @@ class WriteOptions(ComputeOptions, total=False):
         min_rows_per_file: each task but the last gets at least so many rows to write. It was called num_rows_per_file.
         max_rows_per_file: no file has more.
         filesystem: one of Arrow or fsspec; by default the one that the path or URI names.
+        filename_provider: chooses the names that the files get when the write has succeeded.
         try_create_dir: False needs the folder to exist.
         arrow_open_stream_args: for Arrow's open_output_stream, such as a "compression".
     """
@@ -69,6 +77,7 @@ class WriteOptions(ComputeOptions, total=False):
     num_rows_per_file: int | None
     max_rows_per_file: int | None
     filesystem: FileSystem | None
+    filename_provider: FilenameProvider | None
     try_create_dir: bool
     arrow_open_stream_args: Mapping[str, object] | None
 
@@ -123,6 +132,12 @@ class FileSink(Datasink[list[str]]):
         self._filesystem, self._folder = resolve(path, options.get("filesystem"))
         self._encoder, self._decoder, self._partition_by, self._schema = encoder, decoder, partition_by, schema
         self._mode, self._create = SaveMode(options.get("mode", "append")), options.get("try_create_dir", True)
+        if self._mode in (SaveMode.CREATE, SaveMode.UPSERT):
+            raise unsupported(f'mode="{self._mode}" for files')
+        self._names = options.get("filename_provider")
+        if self._names is not None and not isinstance(self._names, FilenameProvider):
+            raise TypeError(f"filename_provider must be a FilenameProvider, not {type(self._names).__name__}")
+        refuse_hooks(self._names, "get_filename_for_block", "get_filename_for_row")
         self._rows_min, self._rows_max = options.get("min_rows_per_file", options.get("num_rows_per_file")), options.get("max_rows_per_file")
         check_count("min_rows_per_file", self._rows_min)
         check_count("max_rows_per_file", self._rows_max, self._rows_min or 1)
@@ -174,7 +189,7 @@ class FileSink(Datasink[list[str]]):
                     if folder not in files:
                         if len(files) == _OPEN_FILES_MAX:
                             files.pop(next(iter(files))).closer.close()
-                        names.append(f"{folder}{self._id}_{ctx.task_idx:06}_{len(names):06}.{self._extension}")
+                        names.append(folder + default_name(self._id, ctx.task_idx, len(names), self._extension))
                         files[folder] = self._open(names[-1], block, closer.enter_context(contextlib.ExitStack()))
                     file = files[folder]
                     rows = len(block) if self._rows_max is None else min(len(block), self._rows_max - file.rows)
@@ -241,13 +256,32 @@ class FileSink(Datasink[list[str]]):
         return []
 
     def on_write_complete(self, write_result: WriteResult[list[str]]) -> None:
+        names = list(itertools.chain.from_iterable(write_result.write_returns))
+        try:
+            renamed = self._new_names(names)
+        except BaseException as error:
+            self.on_write_failed(error)
+            raise
         if self._is_local:
-            for name in itertools.chain.from_iterable(write_result.write_returns):
+            for name in names:
                 self._filesystem.create_dir(posixpath.dirname(f"{self._folder}/{name}"))
                 self._filesystem.move(f"{self._target}/{name}", f"{self._folder}/{name}")
             self._filesystem.delete_dir(self._target)
         if self._mode == SaveMode.OVERWRITE:
             self._delete(own=False)
+        for name, new_name in renamed.items():  # This comes last, because _delete knows the files of this write by their names.
+            self._filesystem.move(f"{self._folder}/{name}", f"{self._folder}/{new_name}")
+
+    def _new_names(self, names: Sequence[str]) -> dict[str, str]:
+        """Returns the names that the program has chosen. Raises ValueError if a file that must stay would be replaced."""
+        if self._names is None:
+            return {}
+        renamed = provided_names(self._names, names, one_row_each=self._rows_max == 1)
+        if self._mode != SaveMode.OVERWRITE:
+            for info in self._filesystem.get_file_info([f"{self._folder}/{name}" for name in renamed.values()]):
+                if info.is_file:
+                    raise ValueError(f'{self._folder} already has a file {info.base_name}: use write_uuid in the names, or give mode="overwrite"')
+        return renamed
 
     def on_write_failed(self, error: BaseException) -> None:
         with contextlib.suppress(OSError):  # the write's own error is the one to tell

@@ -13,8 +13,12 @@ from mobula.data.preprocessors._numbers import (
     StandardScaler,
     UniformKBinsDiscretizer,
 )
+from mobula.data.preprocessors._vectorizers import CountVectorizer, FeatureHasher, HashingVectorizer
 
 __all__ = [
+    "CountVectorizer",
+    "FeatureHasher",
+    "HashingVectorizer",
     "Categorizer",
     "Chain",
     "Concatenator",

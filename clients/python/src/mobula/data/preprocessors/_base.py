@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import base64
+import enum
 import pickle
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 
 from mobula import _cloudpickle
+from mobula._options import refuse_attributes
 from mobula.data._arguments import column_names
 from mobula.data._blocks import columns as arrays
 from mobula.data._blocks import formats, tables
@@ -25,12 +27,24 @@ class PreprocessorNotFittedException(RuntimeError):
     """A preprocessor was used before `Preprocessor.fit`."""
 
 
+@refuse_attributes(
+    "MAGIC_CLOUDPICKLE SERIALIZER_FORMAT_VERSION SerializationFormat get_preprocessor_class_id get_version set_preprocessor_class_id "
+    "set_version stat_computation_plan"
+)
 class Preprocessor:
     """A transformation of batches that may first learn from a dataset.
 
     A subclass defines ``_transform_pandas``, ``_transform_numpy`` or ``_transform_arrow``, and either ``_fit``, which sets ``stats_``, or
     ``_is_fittable = False``.
     """
+
+    class FitStatus(enum.StrEnum):
+        """The results of `fit_status`. Only a `Chain` can be partially fitted."""
+
+        NOT_FITTABLE = "NOT_FITTABLE"
+        NOT_FITTED = "NOT_FITTED"
+        PARTIALLY_FITTED = "PARTIALLY_FITTED"
+        FITTED = "FITTED"
 
     stats_: dict[str, Value]
     _is_fittable = True
@@ -55,9 +69,41 @@ class Preprocessor:
         chosen = {**self._get_transform_config(), **options, **({} if batch_size is None else {"batch_size": batch_size})}
         return ds.map_batches(transform, batch_format="pyarrow", **chosen)
 
-    def fit_transform(self, ds: Dataset) -> Dataset:
-        """Calls `fit` and then `transform`."""
-        return self.fit(ds).transform(ds)
+    def fit_transform(
+        self,
+        ds: Dataset,
+        *,
+        transform_num_cpus: float | None = None,
+        transform_memory: float | None = None,
+        transform_batch_size: int | None = None,
+        transform_concurrency: int | None = None,
+    ) -> Dataset:
+        """Calls `fit`, and then `transform` with these options."""
+        options: dict[str, Any] = {
+            "num_cpus": transform_num_cpus,
+            "memory": transform_memory,
+            "batch_size": transform_batch_size,
+            "concurrency": transform_concurrency,
+        }
+        return self.fit(ds).transform(ds, **{name: value for name, value in options.items() if value is not None})
+
+    def fit_status(self) -> FitStatus:
+        """Returns whether the preprocessor needs `fit`, and whether it has been fitted."""
+        if not self._is_fittable:
+            return self.FitStatus.NOT_FITTABLE
+        return self.FitStatus.FITTED if self._fitted or self.has_stats() else self.FitStatus.NOT_FITTED
+
+    def has_stats(self) -> bool:
+        """Reports whether ``stats_`` has any statistics."""
+        return bool(getattr(self, "stats_", None))
+
+    def get_input_columns(self) -> list[str]:
+        """Returns the columns that the preprocessor reads, if it names them."""
+        return list(getattr(self, "columns", ()))
+
+    def get_output_columns(self) -> list[str]:
+        """Returns the columns that the preprocessor sets, if it names them."""
+        return list(getattr(self, "output_columns", ()))
 
     def transform_batch(self, data: Batch) -> Batch:
         """Transforms one batch in this process, and returns it in the same format."""
@@ -88,7 +134,7 @@ class Preprocessor:
         return {}
 
     def _check_fitted(self) -> None:
-        if self._is_fittable and not (self._fitted or getattr(self, "stats_", None)):
+        if self.fit_status() == self.FitStatus.NOT_FITTED:
             raise PreprocessorNotFittedException(f"{type(self).__name__} has not been fitted: call fit or fit_transform")
 
     def _fit(self, ds: Dataset) -> object:
@@ -112,6 +158,10 @@ class Chain(Preprocessor):
 
     def __init__(self, *preprocessors: Preprocessor) -> None:
         self.preprocessors = preprocessors
+
+    def fit_status(self) -> Preprocessor.FitStatus:
+        found = {each.fit_status() for each in self.preprocessors} - {self.FitStatus.NOT_FITTABLE}
+        return self.FitStatus.PARTIALLY_FITTED if len(found) > 1 else next(iter(found), self.FitStatus.NOT_FITTABLE)
 
     def _check_fitted(self) -> None:
         for each in self.preprocessors:

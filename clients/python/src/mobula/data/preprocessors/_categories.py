@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.data._blocks import columns as arrays
 from mobula.data._blocks import tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.tables import Block
 from mobula.data._dataset import Dataset
-from mobula.data._lazy import np, pa, pc
+from mobula.data._lazy import np, pa, pc, pd
 from mobula.data._results import Value
 from mobula.data.preprocessors._base import ByColumn, present
 from mobula.data.preprocessors._statistics import frequencies, is_list
@@ -41,8 +42,11 @@ class _Encoder(ByColumn):
         return arrays.whole(pc.index_in(values, pa.array(list(numbers))).cast(pa.int64()))
 
 
+@ray_keywords(refused={"encode_lists": True})
 class OrdinalEncoder(_Encoder):
     """Replaces each category by its index, also within lists. A missing or unknown category becomes null."""
+
+    encode_lists = True
 
     def _values(self, block: Block, name: str) -> Column:
         return self._codes(block, name)
@@ -62,6 +66,7 @@ class LabelEncoder(OrdinalEncoder):
         return ds.add_column(self.label_column, lambda block: labels.take(present(block, numbers).cast("int64")), batch_format="pyarrow")
 
 
+@refuse_attributes("safe_get")
 class OneHotEncoder(_Encoder):
     """Replaces each category by a list with a 1 at its index. A missing or unknown category gives zeros."""
 
@@ -89,7 +94,28 @@ def _counted(height: int, width: int, rows: Array, codes: Column, dtype: str) ->
 
 
 class Categorizer(_Encoder):
-    """Makes columns categorical for pandas, with the same categories in every batch."""
+    """Makes columns categorical for pandas, with the same categories in every batch. ``dtypes`` gives the categories of some columns."""
+
+    dtypes: Mapping[str, pd.CategoricalDtype] = {}  # for instances that earlier versions have serialized
+
+    def __init__(
+        self,
+        columns: Sequence[str],
+        dtypes: Mapping[str, pd.CategoricalDtype] | None = None,
+        output_columns: Sequence[str] | None = None,
+        *,
+        max_categories: Mapping[str, int] | None = None,
+    ) -> None:
+        super().__init__(columns, max_categories=max_categories, output_columns=output_columns)
+        self.dtypes = dtypes or {}
+        tables.check_columns(self.columns, self.dtypes)
+
+    def _fit(self, ds: Dataset) -> None:
+        super()._fit(ds)
+        for name, dtype in self.dtypes.items():
+            if dtype.categories is not None:
+                self.stats_[f"unique_values({name})"] = {value: at for at, value in enumerate(dtype.categories)}
 
     def _values(self, block: Block, name: str) -> Column:
-        return pa.DictionaryArray.from_arrays(self._codes(block, name), pa.array(list(self._numbers(name))))
+        ordered = name in self.dtypes and bool(self.dtypes[name].ordered)
+        return pa.DictionaryArray.from_arrays(self._codes(block, name), pa.array(list(self._numbers(name))), ordered=ordered)

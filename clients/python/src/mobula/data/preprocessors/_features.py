@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Literal
 
 from mobula.data._arguments import column_names
+from mobula.data._blocks import categories, tables
 from mobula.data._blocks import columns as arrays
-from mobula.data._blocks import tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.tables import Block
 from mobula.data._dataset import Dataset
@@ -48,6 +48,11 @@ class SimpleImputer(ByColumn):
         fill = self.stats_[f"{self.strategy}({name})"] if self._is_fittable else self.fill_value
         if fill is None:
             raise ValueError(f"column {name!r} had no value to learn from")
+        if categories.is_ordered(tables.column(block, name).type):
+            ranks, labels = categories.ranks(name, block[name])
+            if fill not in (known := labels.to_pylist()):  # It has no place in their order.
+                return pc.coalesce(present(block, name), fill)
+            return pa.DictionaryArray.from_arrays(arrays.whole(ranks.fill_null(known.index(fill))), labels, ordered=True)
         values = present(block, name)
         if pa.types.is_floating(values.type) and isinstance(fill, int | float):
             return values.fill_null(fill)
@@ -79,6 +84,11 @@ class TorchVisionPreprocessor(ByColumn):
         super().__init__(columns, output_columns)
         self._function, self.batched = transform, batched
 
+    @property
+    def torchvision_transform(self) -> Callable[..., object]:
+        """The transform that is applied."""
+        return self._function
+
     def _apply(self, images: Array) -> object:
         import torch
 
@@ -107,6 +117,9 @@ class Concatenator(Preprocessor):
     ) -> None:
         self.columns, self.output_column_name = column_names("columns", columns), output_column_name
         self.dtype, self.raise_if_missing, self.flatten = dtype, raise_if_missing, flatten
+
+    def get_output_columns(self) -> list[str]:
+        return [self.output_column_name]
 
     def _transform_arrow(self, block: Block) -> Block:
         names = [name for name in self.columns if name in block.column_names]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Literal
+from typing import Generic, Literal, TypeVar
 
+from mobula._options import ray_keywords, refuse_attributes
 from mobula.data._blocks import columns as arrays
 from mobula.data._blocks import tables
 from mobula.data._blocks.columns import Array
@@ -15,6 +16,8 @@ from mobula.data._lazy import np, pd
 from mobula.data.aggregate import AbsMax, Max, Mean, Min, Quantile, Std
 from mobula.data.preprocessors._base import ByColumn, floats
 from mobula.data.preprocessors._statistics import aggregates
+
+Bins = TypeVar("Bins")
 
 
 class _Scaler(ByColumn):
@@ -63,6 +66,8 @@ class MaxAbsScaler(_Scaler):
         return 0, self._stat("abs_max", name)
 
 
+@refuse_attributes("DEFAULT_QUANTILE_PRECISION quantile_precision")
+@ray_keywords(hints="quantile_precision")  # Exact quantiles meet any precision.
 class RobustScaler(_Scaler):
     """Subtracts the median, and divides by the distance between two exact quantiles."""
 
@@ -131,34 +136,47 @@ def _box_cox(values: Array, power: float) -> Array:
     return np.asarray((values**power - 1) / power if power else np.log(values))
 
 
-class CustomKBinsDiscretizer(ByColumn):
-    """Replaces each number by the index of its bin, as ``pandas.cut`` does. ``bins`` are the edges, for all columns or by column."""
+class _Discretizer(ByColumn, Generic[Bins]):
+    """The options are those of ``pandas.cut``. With a categorical type in ``dtypes``, its categories label the bins of that column."""
 
-    _is_fittable = False
+    # These defaults are for instances that earlier versions have serialized.
+    include_lowest = False
+    duplicates: Literal["raise", "drop"] = "raise"
+    dtypes: Mapping[str, pd.CategoricalDtype | type] | None = None
 
     def __init__(
         self,
         columns: Sequence[str],
-        bins: Sequence[float] | Mapping[str, Sequence[float]],
+        bins: Bins | Mapping[str, Bins],
         *,
         right: bool = True,
         include_lowest: bool = False,
+        duplicates: Literal["raise", "drop"] = "raise",
+        dtypes: Mapping[str, pd.CategoricalDtype | type] | None = None,
         output_columns: Sequence[str] | None = None,
     ) -> None:
         super().__init__(columns, output_columns)
-        self.bins, self.right, self.include_lowest = bins, right, include_lowest
+        tables.check_columns(self.columns, dtypes or ())
+        self.bins, self.right, self.include_lowest, self.duplicates, self.dtypes = bins, right, include_lowest, duplicates, dtypes
+
+    def _cut(self, block: Block, name: str, edges: Sequence[float]) -> object:
+        options = {"right": self.right, "include_lowest": self.include_lowest, "duplicates": self.duplicates}
+        if isinstance(dtype := (self.dtypes or {}).get(name), pd.CategoricalDtype):
+            return pd.cut(floats(block, name), edges, labels=dtype.categories, ordered=bool(dtype.ordered), **options)
+        return pd.cut(floats(block, name), edges, labels=False, **options)
+
+
+class CustomKBinsDiscretizer(_Discretizer[Sequence[float]]):
+    """Replaces each number by the index of its bin, as ``pandas.cut`` does. ``bins`` are the edges, for all columns or by column."""
+
+    _is_fittable = False
 
     def _values(self, block: Block, name: str) -> object:
-        edges = self.bins[name] if isinstance(self.bins, Mapping) else self.bins
-        return pd.cut(floats(block, name), edges, right=self.right, include_lowest=self.include_lowest, labels=False)
+        return self._cut(block, name, self.bins[name] if isinstance(self.bins, Mapping) else self.bins)
 
 
-class UniformKBinsDiscretizer(ByColumn):
+class UniformKBinsDiscretizer(_Discretizer[int]):
     """Replaces each number by the index of its bin. There are ``bins`` bins of equal width between the column's minimum and maximum."""
-
-    def __init__(self, columns: Sequence[str], bins: int | Mapping[str, int], *, right: bool = True, output_columns: Sequence[str] | None = None):
-        super().__init__(columns, output_columns)
-        self.bins, self.right = bins, right
 
     def _fit(self, ds: Dataset) -> None:
         ends = aggregates(ds, self.columns, Min, Max)
@@ -166,4 +184,4 @@ class UniformKBinsDiscretizer(ByColumn):
         self.stats_ = {name: pd.cut([ends[f"min({name})"], ends[f"max({name})"]], bins[name], self.right, retbins=True)[1] for name in self.columns}
 
     def _values(self, block: Block, name: str) -> object:
-        return pd.cut(floats(block, name), self.stats_[name], right=self.right, labels=False)
+        return self._cut(block, name, self.stats_[name])

@@ -40,8 +40,12 @@ class _Frequencies(ValueCounter):
         return super().aggregate_block(tables.table({self._on: values}))
 
 
+def value_counts(ds: Dataset, names: Sequence[str]) -> dict[str, Counter[Value]]:
+    """Counts the values of each column, or the elements of its lists, in the order of their first appearance."""
+    found = aggregates(ds, names, lambda name: _Frequencies(name, name))
+    return {name: Counter(dict(zip(each["values"], each["counts"], strict=True))) for name, each in found.items()}
+
+
 def frequencies(ds: Dataset, names: Sequence[str]) -> dict[str, list[Value]]:
     """Returns the values of each column, or the elements of its lists: the most frequent first, and of equally frequent ones the least."""
-    found = aggregates(ds, names, lambda name: _Frequencies(name, name))
-    counts = {name: dict(zip(each["values"], each["counts"], strict=True)) for name, each in found.items()}
-    return {name: sorted(sorted(each), key=each.__getitem__, reverse=True) for name, each in counts.items()}
+    return {name: sorted(sorted(each), key=each.__getitem__, reverse=True) for name, each in value_counts(ds, names).items()}

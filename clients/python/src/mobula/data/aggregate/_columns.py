@@ -1,41 +1,31 @@
-"""Aggregations, for `Dataset.aggregate` and `GroupedData.aggregate`.
-
-An aggregation has two phases. In the task that produces a block, `Aggregation.states` reduces each group to one row of state. Then
-`Aggregation.results` merges the rows of state that belong to the same group.
-"""
-
-# ruff: noqa: D102  # the methods are described where they are declared
+"""The base class of aggregations, and the built-in aggregations that Arrow computes."""
 
 from __future__ import annotations
 
-import functools
-import math
+import enum
 import re
 import reprlib
-from collections import Counter
-from collections.abc import Callable, Sequence
-from typing import Any, ClassVar, Generic, TypeVar
+from collections.abc import Sequence
+from typing import ClassVar
 
-from mobula.data._blocks import categories, columns, formats, tables
-from mobula.data._blocks.columns import Column
-from mobula.data._blocks.formats import Row
-from mobula.data._blocks.keys import Groups, distinct, normalized
+from mobula._options import ray_keywords, refuse_attributes, unsupported
+from mobula.data._arguments import check_count, refuse_hooks
+from mobula.data._blocks import categories, columns, lists, tables
+from mobula.data._blocks.columns import Array, Column
+from mobula.data._blocks.keys import Groups, distinct
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
 
-__all__ = [
-    "AbsMax", "AggregateFn", "AggregateFnV2", "Aggregation", "AsList", "Count", "CountDistinct", "Max", "Mean", "Min", "MissingValuePercentage",
-    "Quantile", "Std", "Sum", "Unique", "ValueCounter", "ZeroPercentage",
-]  # fmt: skip
 
-State = TypeVar("State")
-Result = TypeVar("Result")
-
-
+@refuse_attributes("output_field zero")
 class Aggregation:
     """Reduces the rows of a group to one value. ``name`` is the name of the result's column."""
 
     name: str
+
+    def get_agg_name(self) -> str:
+        """Returns the name without its column, such as "sum"."""
+        return self.name.partition("(")[0]
 
     def inputs(self) -> list[str] | None:
         """Returns the columns that it reads; None if it may read any."""
@@ -50,6 +40,7 @@ class Aggregation:
         raise NotImplementedError
 
 
+@refuse_attributes("aggregate_block combine finalize")
 class _OnColumn(Aggregation):
     """An aggregation of the column ``on``. Without ``ignore_nulls``, a null among the values makes the result null."""
 
@@ -60,6 +51,11 @@ class _OnColumn(Aggregation):
             raise ValueError(f"{type(self).__name__} needs the name of a column, not {on!r}")
         self.name = alias_name or f"{self._LABEL}({on or ''})"
         self._on, self._ignore_nulls = on, ignore_nulls
+        refuse_hooks(self, "aggregate_block", "combine", "finalize")
+
+    def get_target_column(self) -> str | None:
+        """Returns ``on``."""
+        return self._on
 
     def inputs(self) -> list[str]:
         return [] if self._on is None else [self._on]
@@ -129,12 +125,14 @@ class _Associative(_OnColumn):
         return pa.DictionaryArray.from_arrays(columns.whole(self._reduce(groups, ranks, self._FUNCTION)), labels, ordered=True)
 
 
+@ray_keywords(refused={"zero_factory": None})
 class Min(_Associative):
     """The minimum."""
 
     _LABEL = _FUNCTION = "min"
 
 
+@ray_keywords(refused={"zero_factory": None})
 class Max(_Associative):
     """The maximum."""
 
@@ -169,6 +167,7 @@ class Sum(_OnColumn):
             raise OverflowError(f"{self.name} does not fit {low.type}: cast column {self._on!r} to float64, or to decimal128(38, 0)") from None
 
 
+@ray_keywords(refused={"zero_factory": None})
 class AbsMax(_Associative):
     """The greatest absolute value."""
 
@@ -246,15 +245,19 @@ class _Collecting(_OnColumn):
     def _kept(self, values: Column) -> Column:
         return values.drop_null() if self._ignore_nulls else values
 
+    def _collected(self, values: Column) -> Column:
+        """Returns the state for the values of a group in one block."""
+        return self._kept(values)
+
     def _result(self, values: Column) -> object:
         return columns.to_list(values)
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
-        lists = [self._kept(values) for values in groups.each(columns.whole(self._values(block)))]
-        return [pa.LargeListArray.from_arrays(np.cumsum([0, *map(len, lists)]), pa.concat_arrays(lists))]
+        kept = [self._collected(values) for values in groups.each(columns.whole(self._values(block)))]
+        return [pa.LargeListArray.from_arrays(np.cumsum([0, *map(len, kept)]), pa.concat_arrays(kept))]
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return columns.to_arrow([self._result(self._kept(lists.flatten())) for lists in groups.each(columns.whole(states[0]))])
+        return columns.to_arrow([self._result(self._kept(each.flatten())) for each in groups.each(columns.whole(states[0]))])
 
 
 class AsList(_Collecting):
@@ -267,12 +270,26 @@ class AsList(_Collecting):
 
 
 class Unique(_Collecting):
-    """The distinct values, as a list."""
+    """The distinct values, as a list. With ``encode_lists``, the values of a column of lists are their elements."""
 
     _LABEL = "unique"
 
-    def __init__(self, on: str | None = None, ignore_nulls: bool = False, alias_name: str | None = None) -> None:
+    class ListEncodingMode(enum.StrEnum):
+        """The values of ``encode_lists``. FLATTEN is the same as True, and HASH is refused."""
+
+        FLATTEN = "FLATTEN"
+        HASH = "HASH"
+
+    def __init__(
+        self, on: str | None = None, ignore_nulls: bool = False, alias_name: str | None = None, encode_lists: bool | ListEncodingMode | None = None
+    ) -> None:
+        if encode_lists not in (None, False, True, self.ListEncodingMode.FLATTEN):
+            raise unsupported(f"encode_lists={encode_lists}")
         super().__init__(on, ignore_nulls, alias_name)
+        self._encode_lists = bool(encode_lists)
+
+    def _collected(self, values: Column) -> Column:
+        return self._kept(lists.elements(values) if self._encode_lists else values)
 
     def _kept(self, values: Column) -> Column:
         return distinct(super()._kept(values))
@@ -305,100 +322,38 @@ class Quantile(_Collecting):
         return pc.quantile(_floats(values), self._q, skip_nulls=False)[0].as_py()
 
 
-class AggregateFn(Aggregation, Generic[State]):
-    """An aggregation that is defined by functions.
+class ApproximateQuantile(_OnColumn):
+    """For each of the ``quantiles``, the least value that has more than that fraction of the values at or below it. Null and NaN are left out.
 
-    ``init(key)`` returns a new state. Either ``accumulate_row`` or ``accumulate_block`` adds to a state. ``merge`` combines two states, and
-    ``finalize`` converts a state to the result.
+    Each block contributes at most ``quantile_precision`` values of a group. So the rank of a result is wrong by at most ``1 / quantile_precision``.
     """
 
-    def __init__(
-        self,
-        init: Callable[[Any], State],
-        merge: Callable[[State, State], State],
-        name: str,
-        accumulate_row: Callable[[State, Row], State] | None = None,
-        accumulate_block: Callable[[State, Block], State] | None = None,
-        finalize: Callable[[State], object] | None = None,
-    ) -> None:
-        if accumulate_row is not None and accumulate_block is None:
-            self._accumulate: Callable[[State, Block], State] = functools.partial(_row_by_row, accumulate_row)
-        elif accumulate_block is not None and accumulate_row is None:
-            self._accumulate = accumulate_block
-        else:
-            raise ValueError("an AggregateFn needs either accumulate_row or accumulate_block")
-        self.name, self._init, self._merge, self._finalize = name, init, merge, finalize
+    _LABEL = "approx_quantile"
+
+    def __init__(self, on: str, quantiles: Sequence[float], quantile_precision: int = 800, alias_name: str | None = None) -> None:
+        if not all(0 <= q <= 1 for q in quantiles):
+            raise ValueError(f"quantiles must be between 0 and 1, not {quantiles}")
+        check_count("quantile_precision", quantile_precision, 2)
+        super().__init__(on, True, alias_name)
+        self._quantiles, self._precision = list(quantiles), quantile_precision
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
-        values = [columns.to_list(key) for key in groups.keys().values()] or [[None]]
-        keys = values[0] if len(values) == 1 else zip(*values, strict=True)
-        return [columns.pickled([self._accumulate(self._init(key), rows) for key, rows in zip(keys, groups.each(block), strict=True)])]
+        return [columns.pickled([self._sample(columns.to_numpy(each.drop_null())) for each in groups.each(_floats(self._numbers(block)))])]
+
+    def _sample(self, values: Array) -> Array:
+        """Returns two rows: values at evenly spaced ranks, and how many values each stands for."""
+        values = np.sort(values[~np.isnan(values)])
+        count = min(len(values), self._precision)
+        ranks = np.linspace(0, len(values) - 1, count).round().astype(np.int64)
+        return np.stack([values[ranks], np.full(count, len(values) / max(1, count))])
 
     def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        merged = [functools.reduce(self._merge, columns.to_list(each)) for each in groups.each(states[0])]
-        return _exactly(merged if self._finalize is None else list(map(self._finalize, merged)))
+        return pa.array([self._chosen(*np.hstack(columns.to_list(each))) for each in groups.each(states[0])], pa.list_(pa.float64()))
 
-
-def _row_by_row(accumulate: Callable[[State, Row], State], state: State, block: Block) -> State:
-    return functools.reduce(accumulate, formats.to_rows(block), state)
-
-
-def _exactly(results: list[Any]) -> Column:
-    """Keeps dicts with different keys apart, to which Arrow would give the keys of all."""
-    keys = {frozenset(result) for result in results if isinstance(result, dict)}
-    return columns.pickled(results) if len(keys) > 1 else columns.to_arrow(results)
-
-
-class AggregateFnV2(Aggregation, Generic[State, Result]):
-    """The base class of custom aggregations. A subclass defines `aggregate_block` and `combine`, and `finalize` if the state is not the result."""
-
-    def __init__(self, name: str, zero_factory: Callable[[], State], *, on: str | None, ignore_nulls: bool) -> None:
-        self.name, self._zero_factory, self._target_col_name, self._ignore_nulls = name, zero_factory, on, ignore_nulls
-
-    def get_target_column(self) -> str | None:
-        """Returns ``on``."""
-        return self._target_col_name
-
-    def aggregate_block(self, block: Block) -> State | None:
-        """Returns the state of some rows of one group, an Arrow table; None stands for null."""
-        raise NotImplementedError
-
-    def combine(self, current_accumulator: State, new: State) -> State:
-        """Merges two states."""
-        raise NotImplementedError
-
-    def finalize(self, accumulator: State) -> Result | State | None:
-        """Returns the result for a state."""
-        return accumulator
-
-    def states(self, groups: Groups, block: Block) -> list[Column]:
-        return [columns.pickled([self.aggregate_block(rows) for rows in groups.each(block)])]
-
-    def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return _exactly([self._merged(columns.to_list(each)) for each in groups.each(states[0])])
-
-    def _merged(self, states: list[State | None]) -> object:
-        present = [state for state in states if state is not None]
-        if not present or (len(present) < len(states) and not self._ignore_nulls):
+    def _chosen(self, values: Array, weights: Array) -> Array | None:
+        if not len(values):
             return None
-        return self.finalize(functools.reduce(self.combine, present, self._zero_factory()))
-
-
-class ValueCounter(AggregateFnV2[Counter[object], dict[str, list[object]]]):
-    """How often each value occurs, as ``{"values": [...], "counts": [...]}``."""
-
-    def __init__(self, on: str, alias_name: str | None = None) -> None:
-        super().__init__(alias_name or f"value_counter({on})", Counter, on=on, ignore_nulls=True)
-        self._on = on
-
-    def aggregate_block(self, block: Block) -> Counter[object]:
-        counted = normalized(columns.decoded(tables.column(block, self._on))).value_counts()
-        return Counter({each["values"]: each["counts"] for each in counted.to_pylist()})
-
-    def combine(self, current_accumulator: Counter[object], new: Counter[object]) -> Counter[object]:
-        for value, count in new.items():
-            current_accumulator[math.nan if value != value else value] += count  # a NaN is found only as the same object
-        return current_accumulator
-
-    def finalize(self, accumulator: Counter[object]) -> dict[str, list[object]]:
-        return {"values": list(accumulator), "counts": list(accumulator.values())}
+        order = np.argsort(values)
+        totals = np.cumsum(weights[order])
+        chosen: Array = values[order].take(np.searchsorted(totals, np.multiply(self._quantiles, totals[-1]), side="right"), mode="clip")
+        return chosen
