@@ -15,7 +15,7 @@ from mobula.exceptions import RuntimeEnvSetupError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not on PATH")]
 
-CHANNELS = ["conda-forge", "nodefaults"]
+CHANNELS = ["conda-forge"]
 
 
 def evaluate(conda, expression):
@@ -30,7 +30,7 @@ def named(tmp_path_factory):
 @pytest.fixture(scope="module")
 def head(binary, named):
     with nodes(binary, on_disk=True) as group:
-        head = group.start("head", "up", env={"CONDA_ENVS_DIRS": str(named)})
+        head = group.start("head", "up", env={"CONDA_ENVS_DIRS": str(named), "CONDA_CHANNELS": "conda-forge"})
         mobula.shutdown()
         with mobula.init(str(head.directory)):
             yield head
