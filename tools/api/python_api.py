@@ -23,7 +23,10 @@ _SPECIAL_METHODS = frozenset(
     f"__{name}__" for name in "call iter next len getitem setitem contains enter exit aiter anext await aenter aexit add and or invert".split()
 )
 # Two versions gave different names to one parameter. Both names are accepted, and they share a position.
-_SYNONYMS = {"mobula.util.multiprocessing:AsyncResult": frozenset({"refs", "batches"})}
+_SYNONYMS = {
+    "mobula.ray.tune.utils:flatten_dict": frozenset({"dt", "nested"}),
+    "mobula.util.multiprocessing:AsyncResult": frozenset({"refs", "batches"}),
+}
 
 
 def features(package: str = "mobula") -> list[str]:

@@ -124,9 +124,10 @@ RAY_NEEDS := $(if $(RAY_PYTHON),,.venv-ray-tests/dependencies)
 PYTHON_WITH_RAY := "$(or $(RAY_PYTHON),$(CURDIR)/.venv-ray-tests/bin/python)"
 
 .PHONY: ray-smoke-test
-ray-smoke-test: python .venv-libraries/built $(RAY_NEEDS) ## Run one case each of Ray's own libraries and of Ray's job client.
+ray-smoke-test: python .venv-libraries/built $(RAY_NEEDS) ## Run one case each of Ray's own libraries and of Ray's job client, and compare the API with Ray's.
 	@$(call pytest-in,.venv-libraries,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -n 2 -m slow \
 	  'tests/libraries/bridge/test_bridge_releases.py::test_library_works[$(basename $(RAY_VERSION))-processing]' \
+	  'tests/libraries/ray_api/test_ray_api.py::test_no_name_of_ray_is_left_out[$(basename $(RAY_VERSION))]' \
 	  tests/ray_clients/test_ray_jobs.py::test_the_client_submits_follows_stops_lists_and_deletes
 
 # upgrade-from runs tests with the mobula program of the commit $(1) as the earlier version.

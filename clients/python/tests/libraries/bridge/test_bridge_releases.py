@@ -3,43 +3,25 @@
 import os
 import re
 import subprocess
-import sys
-import sysconfig
 from pathlib import Path
 
 import pytest
+from support.environments import python_with_ray
 
 import mobula.ray
 from mobula.ray._wheel import SUPPORTED
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[4]
 PINNED = mobula.ray.__version__.rpartition(".")[0]
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.usefixtures("binary")]
-
-
-def python_with(release):
-    """Returns a Python that has a release of Ray in front of the packages of this one."""
-    venv = ROOT / f".venv-bridge-{release}"
-    python = venv / "bin" / "python"
-    if not (venv / "installed").exists():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", venv], check=True)
-        (site,) = venv.glob("lib/*/site-packages")
-        (site / "outer.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
-        pins = [f"--constraint={HERE.parents[2] / name}" for name in ("requirements-dev.txt", "constraints-libraries.txt")]
-        subprocess.run(["uv", "pip", "install", "--quiet", "--python", python, *pins, f"ray[tune,train,serve,data,rllib]=={release}.*"], check=True)
-        if release < "2.57":  # Serve fails with newer versions, also on Ray.
-            subprocess.run(["uv", "pip", "install", "--quiet", "--python", python, "fastapi<0.137", "protobuf<7"], check=True)
-        (venv / "installed").touch()
-    return python
 
 
 def run(release, program, home):
     # Ray's core never starts here. If it did, this file and these variables would keep it from asking clouds where it runs.
     (home / "ray_bootstrap_config.yaml").write_text("{}")
     env = {**os.environ, "HOME": str(home), "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
-    subprocess.run([python_with(release), "-m", "mobula.ray", "--libraries=ray", program], cwd=home, env=env, timeout=1200, check=True)
+    subprocess.run([python_with_ray(release), "-m", "mobula.ray", "--libraries=ray", program], cwd=home, env=env, timeout=1200, check=True)
 
 
 # Data and Serve use most of the private names, so they run on every release.
