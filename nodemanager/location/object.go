@@ -230,6 +230,9 @@ func (o *Object) ask() {
 		q.Avoid, q.Gone, o.registered = slices.Clone(o.pull.avoid), o.pull.gone, true
 	}
 	for _, r := range o.requests {
+		if r.Receiving { // The upstream may still list a copy that the reader has freed.
+			q.Avoid = including(q.Avoid, r.From.Node)
+		}
 		for _, node := range r.Avoid {
 			q.Avoid = including(q.Avoid, node)
 		}

@@ -47,7 +47,8 @@ const (
 	// client's few connections for that time.
 	notYetAfter = 100 * time.Millisecond
 	// notYetMax is how long a client accepts only that answer before it returns ErrNotYet, so that its caller can look for a better source.
-	notYetMax = time.Minute
+	// It is short, because an outdated list of copies can make two nodes wait for each other.
+	notYetMax = 5 * time.Second
 	// idleMax is how long a server keeps an unused connection open. It is longer than a Client keeps one.
 	idleMax = 5 * time.Minute
 	// pieceBytes is how much is read and encrypted at a time. It fits into a core's cache.

@@ -1,0 +1,22 @@
+package location
+
+import (
+	"testing"
+
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+// If the owner named the reader's freed copy, the node between them would relay the reader's own pull back to the reader.
+func TestAReaderThatAsksThroughAnotherNodeDoesNotGetItsOwnFreedCopy(t *testing.T) {
+	t.Parallel()
+	peer := func(number byte) Peer { return Peer{Node: id.Node{number}, Link: number} }
+	owner, middle, reader := peer(1), peer(2), peer(3)
+	atOwner, atMiddle := New(Config{}), New(Config{Upstream: owner})
+	atOwner.Copied(reader)
+
+	question := atMiddle.Locate(Request{From: reader, Receiving: true})[0].Request
+	question.From = middle
+	if source := atOwner.Locate(question)[0].Peer; source != (Peer{}) {
+		t.Errorf("the owner names node %v as the source, want itself", source.Node)
+	}
+}
