@@ -42,7 +42,7 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 		}
 		return fmt.Sprintf("ready, %d bytes", v.Size)
 	}
-	t, ok := o.Producer.(*task)
+	t, ok := latestProducer(o)
 	if x := ex.remote.get(o.ID); x != nil && !ok {
 		return "is produced at " + x.link.name()
 	}
@@ -156,4 +156,13 @@ func (ex *explainer) onQuery(ctx context.Context, s *session, q *mobulav1.Explai
 		}
 	})
 	r.Text = ex.fanout.Expand(ctx, e.Explanation, 1)
+}
+
+// latestProducer returns the task whose result an object is. If the result was lost, that is the reconstruction.
+func latestProducer(o *ownership.Object) (*task, bool) {
+	t, ok := o.Producer.(*task)
+	if !ok {
+		return nil, false
+	}
+	return t.latest(), true
 }

@@ -137,7 +137,7 @@ func (e *explanation) object(o *ownership.Object, depth int) {
 	if !e.line(depth, "%s: %s", name, e.explainer.explainObject(o)) {
 		return
 	}
-	t, ok := o.Producer.(*task)
+	t, ok := latestProducer(o)
 	if ok {
 		e.about(e.explainer.stepOf(t))
 	}
@@ -167,7 +167,7 @@ func (e *explanation) object(o *ownership.Object, depth int) {
 
 // producingPeer returns the link to the peer that produces a pending object. It returns nil if the object is resolved or is produced here.
 func (ex *explainer) producingPeer(o *ownership.Object) *link {
-	t, ok := o.Producer.(*task)
+	t, ok := latestProducer(o)
 	switch x := ex.remote.get(o.ID); {
 	case o.Value() != nil:
 		return nil

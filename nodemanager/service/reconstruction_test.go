@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -37,6 +38,24 @@ func TestALostResultOverTheLineageBudgetFailsAsEvicted(t *testing.T) {
 	if lost.GetReason() != mobulav1.ErrorReason_ERROR_REASON_LINEAGE_EVICTED || !bytes.Equal(lost.GetObjectId(), oid[:]) {
 		t.Errorf("%v", lost)
 	}
+}
+
+func TestTheExplanationOfALostResultFollowsItsReconstruction(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere)
+	d := here.driver()
+	c := d.submit(d.template(aFunction, options(farActor)))
+	far := there.worker()
+	far.send(&mobulav1.Done{Handle: far.executes(c).GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
+	d.result(c, 0)
+	there.cut()
+	there.worker().executes(c)
+	here.locked(func(n *Node) {
+		o := n.dir.Lookup(c.object(0))
+		if got := n.explainer.explainObject(o); !strings.Contains(got, "attempt 2 is at node") || n.explainer.producingPeer(o) == nil {
+			t.Errorf("the explanation is %q", got)
+		}
+	})
 }
 
 func TestLostItemsWaitForTheNextRunOfTheirStream(t *testing.T) {
