@@ -226,7 +226,7 @@ func (pl *peerLinks) attach(s *session, l *link, j *job) {
 	s.readsFiles, s.unpins, s.flow.mayPushBytes = true, true, 1<<62
 	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, creditCount
 	// Reads from other nodes fail early, and then fall back to this client. It is closed with its link.
-	l.bytes = pl.transferClientWith(l.node, l.address, transfer.Config{Outage: pl.cfg.ExtraLease})
+	l.bytes = newTransferClient(pl.shared, l.node, l.address, transfer.Config{Outage: pl.cfg.ExtraLease})
 	close(l.opened)
 	pl.storage.openSession(s)
 }

@@ -171,10 +171,10 @@ func newSeed() ownership.Seed {
 
 // transferClient returns a client that pulls bytes from another node.
 func (sh *shared) transferClient(node id.Node, address string) *transfer.Client {
-	return sh.transferClientWith(node, address, transfer.Config{})
+	return newTransferClient(sh, node, address, transfer.Config{})
 }
 
-func (sh *shared) transferClientWith(node id.Node, address string, cfg transfer.Config) *transfer.Client {
+func newTransferClient(sh *shared, node id.Node, address string, cfg transfer.Config) *transfer.Client {
 	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
 		return dialPeer(ctx, sh, node, address, ProtocolBulk)
 	}, cfg)

@@ -14,7 +14,7 @@ NOT_REMOTE = {
     ],
     "They test the options of a node that init starts, which a remote driver refuses.": ["test_dashboard_options.py", "test_metrics_port.py"],
     "They expect the node that init starts, which this suite replaces with a long-running node.": ["test_auto_address.py"],
-    "They put each node and its driver into a network namespace.": ["test_random_programs.py", "test_advertised_address.py", "scenarios/*", "hosts/*"],
+    "They put each node and its driver into namespaces.": ["test_random_programs.py", "test_advertised_address.py", "scenarios/*", "hosts/*"],
     "They expect the driver's pid in the state API, which has 0 for a driver on another machine.": [
         "test_util_state.py::test_objects_are_listed", "test_util_state.py::test_nodes_workers_and_jobs_are_listed",
     ],
