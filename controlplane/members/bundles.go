@@ -2,6 +2,7 @@ package members
 
 import (
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -19,6 +20,8 @@ const (
 	resourcesMax = 1024
 	// selectorsMax is the maximum number of different label selectors that the bundles of a group may have.
 	selectorsMax = 1024
+	// usageJobsMax is the maximum number of jobs for which a heartbeat says what their tasks hold of a resource.
+	usageJobsMax = 16
 )
 
 // PlaceBundles selects nodes for the bundles of a placement group.
@@ -29,12 +32,13 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	places := m.cluster.Place(g)
+	now := time.Now().UnixNano()
+	places := m.cluster.PlaceInTurn(g, now)
 	if places.Never { // A node that has just joined may not have sent a heartbeat yet.
 		m.syncNodes()
-		places = m.cluster.Place(g)
+		places = m.cluster.PlaceInTurn(g, now)
 	}
-	resp := &mobulav1.PlaceBundlesResponse{Never: places.Never, Reason: places.Reason}
+	resp := &mobulav1.PlaceBundlesResponse{Never: places.Never, Reason: places.Reason, Waits: places.Waits}
 	resp.LabelsApplied = slices.ContainsFunc(g.Bundles, func(b *mobulav1.BundleDemand) bool { return len(b.GetLabels()) > 0 })
 	for _, who := range places.Nodes {
 		record := m.members[who].record
@@ -76,6 +80,7 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 		return nil, err
 	}
 	g := &placement.Group{Bundles: r.GetBundles(), Strategy: r.GetStrategy()}
+	g.ID, g.Job, g.Priority, g.MayWait = string(r.GetPlacementGroupId()), string(r.GetJobId()), r.GetPriority(), r.GetMayWait()
 	var err error
 	if from := r.GetFrom().GetNodeId(); len(from) > 0 {
 		if g.From, err = id.FromBytes[id.Node](from); err != nil {

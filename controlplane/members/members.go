@@ -92,6 +92,9 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetName()) > state.MaxName }) {
 		return nil, status.Errorf(codes.InvalidArgument, "the name of a resource is longer than %d bytes", state.MaxName)
 	}
+	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetTasks()) > usageJobsMax }) {
+		return nil, status.Errorf(codes.InvalidArgument, "a resource lists the tasks of more than %d jobs", usageJobsMax)
+	}
 	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetFractions()) > accelerator.MaxDevices }) {
 		return nil, status.Errorf(codes.InvalidArgument, "a resource has more than %d devices", accelerator.MaxDevices)
 	}

@@ -19,12 +19,19 @@ type Group struct {
 	Avoid []id.Node
 	// Taken has the nodes of other bundles of the group, once for each bundle or once for all.
 	Taken []id.Node
+	// ID and Job identify the group and its job, and Priority is that of the job. An older node sends none of them.
+	ID, Job  string
+	Priority int32
+	// MayWait allows nodes on which the bundles fit only after running tasks of other jobs have finished.
+	MayWait bool
 }
 
 // Assignment is the result of placing a group.
 type Assignment struct {
 	// Nodes has a node for each bundle. It is empty if the group does not fit now.
 	Nodes []id.Node
+	// Waits says that some of the bundles must wait on their nodes for running tasks.
+	Waits bool
 	// Never says that the bundles would not fit even if the nodes were idle. It is set only when that is certain.
 	Never bool
 	// Reason explains in one sentence why the group does not fit.

@@ -27,7 +27,8 @@ type Cluster struct {
 	columns map[string]*column
 	// selected caches which nodes match a selector. It is cleared when a node is added or removed.
 	selected map[string][]bool
-	turn     int // where the next search begins, so that equal nodes take turns
+	turn     int            // where the next search begins, so that equal nodes take turns
+	pending  []pendingGroup // the highest priority first
 }
 
 type node struct {

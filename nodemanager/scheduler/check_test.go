@@ -158,6 +158,9 @@ func (s *Scheduler) checkLane(l *Lane) error {
 	default:
 		return fmt.Errorf("unknown state %d", l.state)
 	}
+	if listed := l.at[leased] != 0; listed != (!l.class.spec.Actor && !l.shape.Empty()) {
+		return fmt.Errorf("listed as leased: %t", listed)
+	}
 	if l.tasks.n > s.cfg.MaxDepth || !l.pipelines() && l.tasks.n > 1 {
 		return fmt.Errorf("has %d tasks", l.tasks.n)
 	}

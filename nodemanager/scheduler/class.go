@@ -46,6 +46,8 @@ type Spec struct {
 	Imports string
 	// Actor means that the task creates an actor.
 	Actor bool
+	// Priority orders the classes of one job. A higher priority is served first.
+	Priority int32
 	// NoPipeline means that no task is pipelined behind another one in a lane.
 	NoPipeline bool
 	// NeedsPermits means that tasks are pipelined only on workers for which UsePermits was called.
@@ -83,6 +85,9 @@ type Class struct {
 
 	since           int64 // when the class last dispatched a task, or started to wait
 	blockedReported bool  // BlockedByReservations was emitted
+
+	wantedUntil    int64 // until then, tasks on another node count as waiting for this class; see Want
+	nextEarlyStart int64 // startEarly does not examine the class before this time
 
 	mean         int64 // moving average of run times in nanoseconds, times 8
 	runs         int64
@@ -171,6 +176,10 @@ type Job struct {
 	used    float64             // sum over its tasks of run time in nanoseconds times the task's dominant share; never decreases
 	gone    bool
 
+	priority    int32
+	prioritized bool  // one of its classes has had a priority other than 0
+	wantedUntil int64 // the latest wantedUntil of its classes
+
 	ringLinks links[Job] // in the scheduler's ring while the job's own ring is not empty
 }
 
@@ -255,6 +264,7 @@ func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 		c.size = max(c.size, s.fraction(spec.Shape.At(i)))
 	}
 	j.ordered = append(j.ordered, c)
+	j.prioritized = j.prioritized || spec.Priority != 0
 	return c
 }
 

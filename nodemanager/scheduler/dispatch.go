@@ -51,6 +51,9 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if len(c.group.all) == 0 && s.takePrestarted(c.group) {
 		s.dispatch(now) // other classes of the group may also be waiting for this worker
 	}
+	if c.queue.n <= len(s.leased.lanes) {
+		c.nextEarlyStart = 0 // the new task may need one more worker
+	}
 	effects := len(s.effects)
 	for c.queue.n > 0 && s.runnable(c) {
 		s.openLane(c, c.slot(), now)
@@ -118,9 +121,16 @@ func (s *Scheduler) runnable(c *Class) bool {
 	return c.worker() != nil && s.fits(c) && !s.reserve.forbids(s.ledger, c)
 }
 
-// ensureWorker starts a worker for a class whose queued tasks lack only a worker, and reports whether it started one.
+// ensureWorker starts a worker for a class whose queued tasks lack only a worker or are due a turn, and reports whether it started one.
 func (s *Scheduler) ensureWorker(c *Class, now int64) bool {
-	return c.queue.n > 0 && c.worker() == nil && s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.startIfNeeded(c, now)
+	switch {
+	case c.queue.n == 0:
+		return false
+	case !s.fits(c):
+		return c.startEarly(s, now)
+	default:
+		return c.worker() == nil && !s.reserve.forbids(s.ledger, c) && s.startIfNeeded(c, now)
+	}
 }
 
 // displaces reports whether a class lacks only a worker, and an idle worker of another group must be stopped to stay within MaxWorkers.
@@ -156,27 +166,38 @@ func (c *Class) oversubscribed() bool {
 	return slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { return l.Oversubscribed(c.spec.Shape) })
 }
 
-// pick returns the class that gets the next lane, or nil. It is the first runnable class in the ring of the job with the best claim. The
-// class may need an idle worker of another group to be evicted first, or a worker with its devices to be started.
+// pick returns the class that gets the next lane, or nil. In the ring of the job with the best claim, it is the first runnable class of
+// the highest priority. The class may need an idle worker of another group to be evicted first, or a worker with its devices to be started.
+// A class for which resources are reserved goes before all others of its priority.
 func (s *Scheduler) pick(now int64) *Class {
+	if s.reserve.hasTurn(s) {
+		return s.reserve.class
+	}
 	var best *Class
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
 		if best != nil && !j.before(best.job) {
 			continue
 		}
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
+			if best != nil && best.job == j && !c.outranks(best) {
+				continue
+			}
 			if s.runnable(c) || s.displaces(c, now) || c.group.devices && c.startsInTurn(s, now) {
-				best = c
-				break
+				if best = c; !j.prioritized {
+					break
+				}
 			}
 		}
 	}
 	return best
 }
 
-// before reports whether job j is served before job o. The lower share wins, and then the lower usage. The order of the ring breaks
-// ties.
+// before reports whether job j is served before job o. The higher priority wins, then the lower share, and then the lower usage.
+// The order of the ring breaks ties.
 func (j *Job) before(o *Job) bool {
+	if j.priority != o.priority {
+		return j.priority > o.priority
+	}
 	return j.share < o.share || j.share == o.share && j.used < o.used
 }
 
@@ -211,8 +232,11 @@ func (s *Scheduler) contested(c *Class) bool {
 }
 
 // hasBetterClaim reports whether d would hold no more than c holds now if d got one of c's lanes. Classes of one job are compared by
-// lanes, and classes of different jobs by share.
+// lanes, and classes of different jobs by share. A priority overrides both.
 func (s *Scheduler) hasBetterClaim(d, c *Class) bool {
+	if d.outranks(c) || c.outranks(d) {
+		return d.outranks(c)
+	}
 	if d.job == c.job {
 		return d.running < c.running
 	}

@@ -37,7 +37,9 @@
 //
 // # Fairness
 //
-// The job with the lowest dominant share goes first. The dominant share is the largest fraction of any one resource that the job's lanes
+// Priorities come before fairness: first that of the job, and within a job that of the class. They never stop a running task.
+//
+// Otherwise the lowest dominant share goes first. The dominant share is the largest fraction of any one resource that the job's lanes
 // hold. Among jobs with equal shares, the job with the least usage goes first. Usage is run time multiplied by the share of a task, and
 // a job earns no credit for time in which it had nothing queued. Remaining ties go to the job that has waited longest. The classes of a
 // job take turns, and each class is first in, first out.
@@ -70,6 +72,9 @@
 // such tasks so that the caller can forward them. This node remains their owner, and Requeue brings back a task that a remote node lost.
 // Capacity tells how many tasks this node can accept from other nodes. The classes of accepted tasks have Spec.LocalOnly set, so they
 // are not forwarded again. If they turn out to wait, the effect Overdue reports that, and the caller may return them to their owner.
+//
+// A busy node has no Capacity, so it would never see the tasks of a second job. Class.Standby therefore tells how many tasks may wait here
+// for their turn while other jobs or priorities compete for the resources.
 //
 // # Workers
 //

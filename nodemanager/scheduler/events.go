@@ -18,7 +18,7 @@ func (s *Scheduler) enqueue(t *Task, front bool) {
 	if c.queue.n == 1 && !c.infeasible {
 		c.since = never // until dispatchClass or a Tick examines the class
 		if c.job.ring.n == 0 {
-			c.job.used = max(c.job.used, s.minUsed)
+			c.job.used = max(c.job.used, s.minUsed[c.job.level()])
 		}
 		c.job.ring.pushBack(c)
 		s.ring.pushBack(c.job)

@@ -36,6 +36,8 @@ type Explanation struct {
 	Closed bool
 	// Contested means that lanes of the task's class are being closed because it is another class's turn.
 	Contested bool
+	// OtherWork describes the work of other jobs or priorities that goes first. Only the caller knows its names, so the caller sets it.
+	OtherWork string
 	// Worker is the worker to which the task was dispatched.
 	Worker *Worker
 	// HeadNs is set for a dispatched task. It is how long the head of its lane has run, in nanoseconds. The head may be the task itself.
@@ -223,6 +225,9 @@ func (e Explanation) String() string {
 	}
 	if e.Contested {
 		b.WriteString("; it is the turn of other classes")
+	}
+	if e.OtherWork != "" {
+		b.WriteString("; " + e.OtherWork)
 	}
 	if e.Ahead > 0 {
 		more := ""

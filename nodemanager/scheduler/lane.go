@@ -85,7 +85,10 @@ func (s *Scheduler) openLane(c *Class, at slot, now int64) {
 	c.lanes.add(l)
 	c.running++
 	c.atLimit = false
-	s.minUsed = max(s.minUsed, c.job.used)
+	s.minUsed[c.job.level()] = max(s.minUsed[c.job.level()], c.job.used)
+	if !c.spec.Actor && !l.shape.Empty() {
+		s.leased.add(l)
+	}
 	s.assign(l, now)
 	s.newLanes = append(s.newLanes, l)
 	s.endTurn(c)
@@ -218,6 +221,7 @@ func (s *Scheduler) closeLane(l *Lane, now int64) {
 	s.pipelined.remove(l)
 	c.notFull.remove(l)
 	c.lanes.remove(l)
+	s.leased.remove(l)
 	s.removeIfUnused(c)
 	w.lanes.remove(l)
 	w.group.lanes--

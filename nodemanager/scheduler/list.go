@@ -68,6 +68,7 @@ const (
 	ofClass                // the lanes of a class that run tasks
 	notFull                // the lanes of a class that may take more tasks
 	pipelined              // the scheduler's lanes with tasks behind the head
+	leased                 // the scheduler's lanes that hold resources for tasks, and not for actors or their constructors
 	places
 )
 

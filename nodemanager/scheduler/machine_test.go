@@ -56,6 +56,8 @@ func newMachine(t *rapid.T) *machine {
 func (m *machine) addJob(set *resource.Set) {
 	j := m.s.NewJob(nil)
 	m.jobs = append(m.jobs, j)
+	j.SetPriority(rapid.SampledFrom([]int32{0, 0, 0, MinPriority, MaxPriority}).Draw(m.t, "jobPriority"))
+	levels := rapid.IntRange(1, 3).Draw(m.t, "taskPriorities")
 	for i, spec := range []struct {
 		request resource.Request
 		running *resource.Request
@@ -89,7 +91,7 @@ func (m *machine) addJob(set *resource.Set) {
 		}
 		m.classes = append(m.classes, m.s.Class(j, Spec{
 			Function: uint64(i), Shape: shape, Running: running, Kind: spec.kind, Actor: spec.actor, LocalOnly: spec.ofPeer, Forwarded: spec.ofPeer,
-			NeedsPermits: spec.kind == Isolated && len(m.classes)%2 == 1,
+			NeedsPermits: spec.kind == Isolated && len(m.classes)%2 == 1, Priority: int32(i % levels),
 		}))
 	}
 }
@@ -340,6 +342,7 @@ func (m *machine) taskActions() map[string]func(*rapid.T) {
 		"explain": func(t *rapid.T) {
 			some(t, "task", m.all, func(task *Task) { _ = m.s.Explain(task, m.now).String() })
 			_ = m.s.Stats()
+			some(t, "class", m.classes, m.checkStandby)
 		},
 	}
 }

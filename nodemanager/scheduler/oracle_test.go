@@ -258,6 +258,7 @@ func (o *oracle) dispatched(e Effect) {
 		if e.Worker.Kind() == Isolated && len(o.lanesOf(e.Worker)) > 0 {
 			o.t.Fatalf("second lane on an isolated worker")
 		}
+		o.checkPriority(c)
 		l = &laneModel{lane: e.Lane, shape: c.spec.Shape, since: o.now}
 		o.lanes[e.Lane] = l
 	} else {

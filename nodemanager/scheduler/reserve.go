@@ -13,6 +13,8 @@ const reservationMax = minute
 // is over. The other classes then get a turn, and the next reservation lasts twice as long, up to reservationMax. The class therefore
 // runs eventually even if the other tasks are long, and the other classes are unrestricted at least half of the time.
 //
+// A reservation never delays a class with a higher priority. If such a class is passed over itself, it takes over the reservation.
+//
 // A reservation is active only while running, unblocked tasks hold the missing resources. Such tasks either finish or block, and if they
 // block the reservation is reconsidered. A reservation therefore cannot deadlock with nested tasks.
 type reservation struct {
@@ -39,7 +41,23 @@ func (s *Scheduler) dispatchIfReleased(now int64) {
 
 // forbids reports whether a class must not start a task because it needs resources that are reserved for another class.
 func (r *reservation) forbids(ledger *resource.Ledger, c *Class) bool {
-	return r.active && r.class != c && c.spec.Pool == nil && competes(ledger, r.class, c)
+	return r.active && r.class != c && c.spec.Pool == nil && !c.outranks(r.class) && competes(ledger, r.class, c)
+}
+
+// hasTurn reports whether the reserved class can start now, and no class with a higher priority can. The shares of the jobs do not count.
+// Otherwise another job could take the collected resources again and again, and no other class would ever get a reservation.
+func (r *reservation) hasTurn(s *Scheduler) bool {
+	if !r.active || !s.runnable(r.class) {
+		return false
+	}
+	for j := s.ring.first; j != nil; j = j.ringLinks.next {
+		for c := j.ring.first; c != nil && j.mayOutrank(r.class); c = c.ringLinks.next {
+			if c.outranks(r.class) && s.runnable(c) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // competes reports whether c needs a resource that d lacks.
@@ -56,22 +74,29 @@ func competes(ledger *resource.Ledger, d, c *Class) bool {
 
 // notePassedOver is called when c is served. If that passes over another class, it prepares a reservation for that class.
 func (s *Scheduler) notePassedOver(c *Class, now int64) {
-	if s.active == 0 || s.active == 1 && c.queue.n > 0 || s.reserve.class != nil || s.cfg.ReserveAfterNs < 0 || c.spec.Pool != nil {
+	if s.active == 0 || s.active == 1 && c.queue.n > 0 || s.cfg.ReserveAfterNs < 0 || c.spec.Pool != nil {
 		return
 	}
+	r := &s.reserve
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
-		if j != c.job && j.share > c.job.share {
+		if j.priority == c.job.priority && j.share > c.job.share || r.class != nil && !j.mayOutrank(r.class) {
 			continue
 		}
 		for d := j.ring.first; d != nil; d = d.ringLinks.next {
-			if d != c && d.spec.Pool == nil && !s.fits(d) && competes(s.ledger, d, c) && d.spec.Shape != c.spec.Shape {
-				duration := s.cfg.ReserveAfterNs
-				s.reserve.class, s.reserve.duration, s.reserve.due = d, duration, now+duration
-				s.wakeAt(now + duration)
-				return
+			if r.class != nil && !d.outranks(r.class) || !c.passesOver(s, d) {
+				continue
+			}
+			if r.class == nil || s.fitsAfterTasks(d) {
+				*r = reservation{class: d, duration: s.cfg.ReserveAfterNs, due: now + s.cfg.ReserveAfterNs, released: r.released || r.active}
+				s.wakeAt(r.due)
 			}
 		}
 	}
+}
+
+// passesOver reports whether c takes resources that d lacks, although c has no higher priority and d needs another shape.
+func (c *Class) passesOver(s *Scheduler, d *Class) bool {
+	return d.spec.Shape != c.spec.Shape && d.spec.Pool == nil && !c.outranks(d) && !s.fits(d) && competes(s.ledger, d, c)
 }
 
 // updateReservation activates or deactivates the reservation, according to the time and to who holds the resources.

@@ -197,11 +197,13 @@ type Scheduler struct {
 	active     int   // number of classes with queued tasks
 	shortUntil int64 // no pipeline is long before this time; see laneLimit
 	pipelined  laneSet
+	leased     laneSet
 	idle       list[Worker, *Worker] // workers without lanes, longest idle first
 	newLanes   []*Lane               // lanes that the current event has opened
 	reserve    reservation
 	claims     claims
-	minUsed    float64 // a job that enters the ring is charged at least this usage
+
+	minUsed [MaxPriority - MinPriority + 1]float64 // by priority: a job that enters the ring is charged at least this usage
 
 	spillback bool     // tasks may be forwarded to other nodes
 	watched   []*Class // classes that may have a backlog; empty unless spillback is enabled
@@ -225,7 +227,7 @@ func New(cfg Config, ledger *resource.Ledger) (*Scheduler, error) {
 	}
 	cfg.defaults()
 	s := &Scheduler{cfg: cfg, ledger: ledger, wake: never, warnAt: cfg.MaxWorkers + 1}
-	s.pipelined.place = pipelined
+	s.pipelined.place, s.leased.place = pipelined, leased
 	return s, nil
 }
 

@@ -121,7 +121,7 @@ func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
 // adds the tasks that the class's lanes start within SpillbackAfterNs, so that a lane does not idle while its next task is in flight. It
 // does not account for tasks that other nodes were invited to send and that have not arrived.
 func (s *Scheduler) Capacity(c *Class, now int64) int {
-	if c.infeasible || c.job.gone || s.reserve.forbids(s.ledger, c) || s.excess(c, now) > 0 {
+	if c.infeasible || c.job.gone || s.reserve.forbids(s.ledger, c) || s.excess(c, now) > 0 || c.yields(s, now) {
 		return 0
 	}
 	lanes, contested := s.openableLanes(c, now)
@@ -179,7 +179,7 @@ func (c *Class) forwardable() bool {
 }
 
 // recallable reports whether the owners of a class's tasks may take them back to run them elsewhere.
-func (c *Class) recallable() bool { return c.spec.Forwarded && !c.spec.Actor && !c.Suspect() }
+func (c *Class) recallable() bool { return c.spec.Forwarded && !c.Suspect() }
 
 // needsWatch reports whether watch must be called for a class after its queue has changed.
 func (c *Class) needsWatch() bool { return c.queue.n > 0 && (!c.watched || c.queue.n > c.checkAbove) }

@@ -80,10 +80,8 @@ func (dg *detachedGroups) save(p *placementGroup) {
 		},
 		Namespace: p.job.namespace, Owner: dg.nodeRef(),
 	}
-	if p.multiNode != nil && p.multiNode.allReserved {
-		for _, node := range p.multiNode.nodes {
-			m.BundleNodes = append(m.BundleNodes, node[:])
-		}
+	if p.multiNode != nil && p.multiNode.Usable() {
+		m.BundleNodes = nodeBytes(p.multiNode.Nodes())
 	}
 	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), encodeDetachedGroup(m), 0), nil)
 }

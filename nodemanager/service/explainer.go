@@ -80,6 +80,9 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 func (ex *explainer) explainQueued(t *task) scheduler.Explanation {
 	e := ex.sched.Explain(&t.Sched, ex.loop.now())
 	e.Elsewhere = t.tmpl.mayRunElsewhere(ex.shared)
+	if e.State == scheduler.Queued {
+		e.OtherWork = t.tmpl.workAhead(ex.sched, ex.loop.now())
+	}
 	return e
 }
 

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
@@ -93,7 +92,7 @@ func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Re
 			r.Error = pg.create(s, k.CreatePlacementGroup)
 		}
 		if r.Error == nil && s.link != nil {
-			pg.answerReserved(s, pg.byID[[16]byte(k.CreatePlacementGroup.GetPlacementGroupId())], r)
+			pg.answerReserved(s, k.CreatePlacementGroup, r)
 			return true
 		}
 	case *mobulav1.Query_RemovePlacementGroup:
@@ -101,11 +100,10 @@ func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Re
 			r.Error = badRequest("the id of a placement group has 16 bytes")
 			return false
 		}
-		if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil {
+		if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil && p.partial {
+			pg.dropBundles(p)
+		} else if p != nil {
 			pg.remove(p)
-			if p.partial { // The owner may reserve bundles of this group here again.
-				delete(pg.byID, p.id)
-			}
 		}
 	case *mobulav1.Query_ListPlacementGroups:
 		pg.list(s, k.ListPlacementGroups, r)
@@ -135,6 +133,7 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 	pg.detached.save(p)
 	if p.detached {
 		p.sched = pg.sched.NewJob(p)
+		p.sched.SetPriority(s.job.budget.priority)
 	}
 	if pg.needsManyNodes(s, p, total) {
 		pg.placeAcrossNodes(p)
@@ -258,7 +257,7 @@ func (pg *placementGroups) onPlaced(p *placementGroup, l *scheduler.Lane) {
 	p.lane = l
 	if p.multiNode != nil {
 		p.pool.Open(devices)
-		pg.onReservedAt(p, p.multiNode.round, pg.id, nil, nil)
+		pg.onReservedAt(p, pg.id, p.multiNode.Ticket(pg.id), nil)
 		return
 	}
 	if p.reserved != nil {
@@ -302,7 +301,7 @@ func (pg *placementGroups) remove(p *placementGroup) {
 		pg.tasks.stop(t, gone, true)
 	}
 	if p.multiNode != nil {
-		pg.unreserveAt(p, append([]id.Node{pg.id}, slices.Collect(maps.Keys(p.multiNode.links))...))
+		pg.apply(p, p.multiNode.Remove())
 	} else {
 		pg.unreserve(p)
 	}
@@ -420,6 +419,9 @@ func (pg *placementGroups) whyPending(p *placementGroup) string {
 	var short []string
 	for _, s := range pg.sched.Explain(&p.task, pg.loop.now()).Short {
 		short = append(short, s.String())
+	}
+	if ahead := describeAhead(p.task.Class, p.task.Class.Standby(pg.sched, pg.loop.now()).Ahead); ahead != "" {
+		short = append(short, ahead)
 	}
 	return strings.Join(short, "; ")
 }

@@ -12,6 +12,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
 )
 
 // groupRecords keeps the records through which detached groups change their owner. detachedGroups implements it.
@@ -61,22 +62,19 @@ func (pg *placementGroups) adopt(m *mobulav1.DetachedGroup, nameVersion uint64) 
 	}
 	var jid id.Job           // Peers may still have the previous owner's job, whose id is the group's.
 	_, _ = rand.Read(jid[:]) // Read never returns an error.
-	s := &multiNodeGroup{job: pg.addGroupJob(p, jid), nodes: nodes, links: make(map[id.Node]*link), adopting: true, missing: 1, reason: "its owner was lost"}
-	p.multiNode = s
-	for _, node := range nodes {
-		if node != (id.Node{}) && !slices.Contains(s.reserving, node) && (node != pg.id || p.lane == nil) {
-			s.reserving, s.missing = append(s.reserving, node), s.missing+1
-		}
+	var confirmed id.Node
+	if p.lane != nil {
+		confirmed = pg.id
 	}
-	for _, node := range slices.Clone(s.reserving) {
-		pg.reserveAt(p, node)
-	}
-	pg.onReservedAt(p, s.round, pg.id, nil, nil) // This completes the attempt if there was no node to ask.
+	plan, effects := bundleplan.Adopt(nodes, confirmed)
+	p.multiNode = &multiNodeGroup{Plan: plan, job: pg.addGroupJob(p, jid), links: make(map[id.Node]*link), reason: "its owner was lost"}
+	pg.apply(p, effects)
 }
 
 // addGroupJob starts the job whose links hold the reservations of a detached group.
 func (pg *placementGroups) addGroupJob(p *placementGroup, jid id.Job) *job {
 	j := &job{id: jid, namespace: p.job.namespace, program: "a detached placement group", started: time.Now().UnixNano(), budget: jobBudget{maxTasks: pg.cfg.JobTasks}}
+	j.budget.priority = p.job.budget.priority
 	pg.jobs.add(j)
 	return j
 }

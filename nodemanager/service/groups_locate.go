@@ -75,7 +75,7 @@ func (pg *placementGroups) locateIn(t *template, spec *scheduler.Spec, p *placem
 		if e := pg.checkFit(t, spec.Shape, p, bundle); e != nil {
 			return e
 		}
-		if t.routing.undecided && p.multiNode.complete() {
+		if t.routing.undecided && p.multiNode.Complete() {
 			return t.selectsNoBundle()
 		}
 		return nil

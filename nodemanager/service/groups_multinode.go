@@ -10,41 +10,25 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// A multi-node group is created in two steps. First the control plane chooses a node for each bundle. Then each of those nodes reserves
-// its bundles. If one node does not succeed in time, all nodes of that attempt free their bundles and the owner starts again, so two groups
-// cannot deadlock. Each node has a record of the group with all bundles, in which the bundles of other nodes are empty. Work for the group
-// waits until all bundles are reserved.
+// Package bundleplan decides how the bundles of a multi-node group get their nodes, and this file performs its effects. Each node has a
+// record of the group with all bundles, in which the bundles of other nodes are empty. Work for the group waits until all bundles are
+// reserved.
 
-const (
-	// reserveTimeout is how long a node may take to reserve its bundles.
-	reserveTimeout = 3 * time.Second
-	// planPause is the pause after the first failed attempt. It doubles with each failure, up to planPauseMax.
-	planPause, planPauseMax = 5 * time.Millisecond, 2 * time.Second
-)
+// reserveTimeout is how long a node may take to reserve its bundles, unless they wait for running tasks.
+const reserveTimeout = 3 * time.Second
 
 // multiNodeGroup is the owner's record of where the bundles of a group are.
 type multiNodeGroup struct {
-	job         *job              // the job whose links hold the reservations; a detached group has its own
-	round       int               // the number of the current attempt; replies to earlier attempts are ignored
-	nodes       []id.Node         // the node of each bundle; zero if none is chosen yet, or if that node was lost
-	reserving   []id.Node         // the nodes of the current attempt
-	links       map[id.Node]*link // the links to the peers that have reserved their bundles
-	missing     int               // the number of nodes in reserving that have not succeeded yet
-	avoid       [][]byte          // the ids of the nodes that failed in the last attempt
-	failures    int               // the number of failed attempts
-	reason      string            // why the group is pending
-	infeasible  bool              // the control plane has answered that no set of the live nodes could hold the bundles
-	adopting    bool              // the current attempt takes over the bundles that a previous owner has reserved
-	allReserved bool              // all bundles have been reserved at least once
-}
-
-// complete reports whether all bundles are reserved now.
-func (s *multiNodeGroup) complete() bool {
-	return s.allReserved && len(s.reserving) == 0 && !slices.Contains(s.nodes, id.Node{})
+	*bundleplan.Plan
+	job        *job              // the job whose links hold the reservations; a detached group has its own
+	links      map[id.Node]*link // the links to the peers that have been asked to reserve their bundles
+	reason     string            // why the group is pending
+	infeasible bool              // the control plane has answered that no set of the live nodes could hold the bundles
 }
 
 // needsManyNodes reports whether the control plane must place a group. That is not necessary if the strategy allows all bundles on one
@@ -60,81 +44,101 @@ func (pg *placementGroups) needsManyNodes(s *session, p *placementGroup, total *
 
 // placeAcrossNodes starts to place a group as a multi-node group.
 func (pg *placementGroups) placeAcrossNodes(p *placementGroup) {
-	p.multiNode = &multiNodeGroup{job: p.job, nodes: make([]id.Node, len(p.info.GetBundles())), links: make(map[id.Node]*link)}
+	plan, effects := bundleplan.New(len(p.info.GetBundles()))
+	p.multiNode = &multiNodeGroup{Plan: plan, job: p.job, links: make(map[id.Node]*link)}
 	if p.detached {
 		p.multiNode.job = pg.addGroupJob(p, p.id)
 	}
-	pg.plan(p)
+	pg.apply(p, effects)
 }
 
-// plan asks the control plane to choose nodes for the bundles that have none.
-func (pg *placementGroups) plan(p *placementGroup) {
-	s := p.multiNode
-	s.round++
-	round := s.round
-	r := &mobulav1.PlaceBundlesRequest{From: pg.nodeRef(), Strategy: p.info.GetStrategy(), Avoid: slices.Clone(s.avoid)}
-	for i, b := range p.info.GetBundles() {
-		if node := s.nodes[i]; node != (id.Node{}) { // A node that has bundles of the group cannot get more.
-			r.Taken, r.Avoid = append(r.Taken, node[:]), append(r.Avoid, node[:])
-			continue
+// apply performs the effects of a group's plan.
+func (pg *placementGroups) apply(p *placementGroup, effects []bundleplan.Effect) {
+	for _, e := range effects {
+		switch e.Kind {
+		case bundleplan.Ask:
+			pause := backoff.Delay(time.Duration(e.Ns), time.Duration(e.Ns), 1) // The jitter separates groups that have failed together.
+			time.AfterFunc(pause, func() { pg.loop.locked(func() { pg.plan(p, e.Ticket) }) })
+		case bundleplan.Reserve:
+			if p.multiNode.Ticket(e.Node) == e.Ticket { // An earlier effect may have failed the attempt.
+				pg.reserveAt(p, e)
+			}
+		case bundleplan.Release:
+			if e.Node == pg.id {
+				pg.unreserve(p)
+			} else if l := p.multiNode.links[e.Node]; l != nil {
+				pg.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_QUERY, p.removalQuery()) // The reply is ignored.
+			}
+			delete(p.multiNode.links, e.Node)
+		case bundleplan.Changed:
+			pg.onNodesChanged(p)
+		default:
+			panic(fmt.Sprintf("invariant: effect %d of a bundle plan", e.Kind))
 		}
-		r.Bundles = append(r.Bundles, bundleDemand(b))
+	}
+}
+
+// plan asks the control plane to choose nodes for the bundles that need one.
+func (pg *placementGroups) plan(p *placementGroup, ticket int) {
+	if !p.multiNode.Asks(ticket) || pg.loop.closing() {
+		return
+	}
+	q := p.multiNode.Question(pg.loop.now())
+	r := &mobulav1.PlaceBundlesRequest{
+		From: pg.nodeRef(), Strategy: p.info.GetStrategy(), Taken: nodeBytes(q.Taken), Avoid: nodeBytes(q.Avoid),
+		PlacementGroupId: p.id[:], JobId: p.job.id[:], Priority: p.job.budget.priority, MayWait: q.MayWait,
+	}
+	for _, i := range q.Bundles {
+		r.Bundles = append(r.Bundles, bundleDemand(p.info.GetBundles()[i]))
 	}
 	pg.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(pg.ctx, queryTimeout)
 		defer cancel()
 		resp, err := pg.cfg.ControlPlane.PlaceBundles(ctx, r)
-		if err == nil && ignoredSelectors(r, resp) {
+		if err != nil {
+			resp = &mobulav1.PlaceBundlesResponse{Reason: fmt.Sprintf("the control plane could not place the bundles: %v", err)}
+		} else if ignoredSelectors(r, resp) {
 			resp = &mobulav1.PlaceBundlesResponse{Never: true, Reason: "its bundles choose their nodes, and the servers must be upgraded for that"}
 		}
-		pg.loop.locked(func() {
-			if !p.removed && s.round == round {
-				pg.onPlanned(p, resp, err)
-			}
-		})
+		pg.loop.locked(func() { pg.onPlanned(p, ticket, resp) })
 	})
 }
 
-// onPlanned asks the chosen nodes to reserve their bundles. If the control plane has found no nodes, it schedules another attempt.
-func (pg *placementGroups) onPlanned(p *placementGroup, r *mobulav1.PlaceBundlesResponse, err error) {
-	s := p.multiNode
-	unplaced := 0
-	for _, node := range s.nodes {
-		if node == (id.Node{}) {
-			unplaced++
-		}
+// nodeBytes returns copies of the ids of nodes.
+func nodeBytes(nodes []id.Node) (ids [][]byte) {
+	for _, node := range nodes {
+		ids = append(ids, node[:])
 	}
-	s.infeasible = r.GetNever()
-	if err != nil || len(r.GetRooms()) != unplaced {
-		if s.reason = r.GetReason(); err != nil {
-			s.reason = fmt.Sprintf("the control plane could not place the bundles: %v", err)
-		}
-		if r.GetNever() {
-			pg.jobs.warnNoNode(p.job, "a placement group", s.reason)
-		}
-		pg.planAgain(p, nil)
+	return ids
+}
+
+// onPlanned handles the control plane's answer.
+func (pg *placementGroups) onPlanned(p *placementGroup, ticket int, r *mobulav1.PlaceBundlesResponse) {
+	s := p.multiNode
+	if !s.Asks(ticket) {
 		return
 	}
-	s.reason = "its nodes are reserving its bundles"
-	rooms := r.GetRooms()
-	for i := range s.nodes {
-		if s.nodes[i] == (id.Node{}) {
-			s.nodes[i], rooms = id.Node(rooms[0].GetRef().GetNodeId()), rooms[1:]
-			if !slices.Contains(s.reserving, s.nodes[i]) {
-				s.reserving = append(s.reserving, s.nodes[i])
-			}
+	chosen := make([]id.Node, len(r.GetRooms()))
+	for i, room := range r.GetRooms() {
+		chosen[i] = id.Node(room.GetRef().GetNodeId())
+	}
+	switch s.infeasible = false; {
+	case r.GetWaits() || len(chosen) == 0 && s.Waits():
+		s.reason = "its bundles wait for running tasks of other jobs to finish"
+	case len(chosen) > 0:
+		s.reason = "its nodes are reserving its bundles"
+	default:
+		if s.reason, s.infeasible = r.GetReason(), r.GetNever(); s.infeasible {
+			pg.jobs.warnNoNode(p.job, "a placement group", s.reason)
 		}
 	}
-	s.missing = len(s.reserving)
-	for _, node := range slices.Clone(s.reserving) {
-		pg.reserveAt(p, node)
-	}
+	pg.apply(p, s.Answered(ticket, chosen, r.GetWaits(), pg.loop.now()))
 }
 
 // bundlesAt returns the bundles of a group as one of its nodes sees them: the bundles of other nodes are empty.
 func (p *placementGroup) bundlesAt(node id.Node) []*mobulav1.Bundle {
 	bundles := slices.Clone(p.info.GetBundles())
-	for i, at := range p.multiNode.nodes {
+	for i, at := range p.multiNode.Nodes() {
 		if at != node {
 			bundles[i] = new(mobulav1.Bundle)
 		}
@@ -142,34 +146,34 @@ func (p *placementGroup) bundlesAt(node id.Node) []*mobulav1.Bundle {
 	return bundles
 }
 
-// reserveAt asks a node to reserve its bundles of a group.
-func (pg *placementGroups) reserveAt(p *placementGroup, node id.Node) {
-	round, bundles := p.multiNode.round, p.bundlesAt(node)
-	if node == pg.id {
+// reserveAt performs the effect Reserve.
+func (pg *placementGroups) reserveAt(p *placementGroup, e bundleplan.Effect) {
+	s, bundles := p.multiNode, p.bundlesAt(e.Node)
+	awaited := func() bool { return s.Ticket(e.Node) == e.Ticket }
+	if e.Node == pg.id {
 		if err := pg.reserve(p, bundles); err != nil {
-			pg.onReservedAt(p, round, node, nil, err)
+			pg.onReservedAt(p, e.Node, e.Ticket, err)
 			return
 		}
-		time.AfterFunc(pg.limits.reserve, func() {
-			pg.loop.locked(func() {
-				if p.lane == nil {
-					pg.onReservedAt(p, round, node, nil, errNotReserved)
-				}
-			})
-		})
+		pg.limitWait(p, pg.loop.now()+e.Ns, awaited, func() { pg.onReservedAt(p, e.Node, e.Ticket, errNotReserved) })
 		return
 	}
-	q := &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: &mobulav1.CreatePlacementGroup{
-		PlacementGroupId: p.id[:], Bundles: bundles, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
-	}}}
+	q := &mobulav1.CreatePlacementGroup{
+		PlacementGroupId: p.id[:], Bundles: bundles, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK, WaitNs: e.Ns,
+	}
 	pg.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(pg.ctx, dialTimeout)
+		ctx, cancel := context.WithTimeout(pg.ctx, dialTimeout+time.Duration(e.Ns))
 		defer cancel()
-		l, err := pg.peers.linkTo(ctx, p.multiNode.job, node)
+		l, err := pg.peers.linkTo(ctx, s.job, e.Node)
 		var r *mobulav1.Reply
 		if err == nil {
-			q.GetCreatePlacementGroup().Detached = p.detached && l.fenceable // A node of an earlier version would never free such bundles.
-			r, err = pg.peers.ask(ctx, l, q)
+			q.Detached = p.detached && l.fenceable // A node of an earlier version would never free such bundles.
+			r, err = pg.peers.askIf(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q}}, func() bool {
+				if awaited() {
+					s.links[e.Node] = l // A later release follows the request on this link.
+				}
+				return awaited()
+			})
 		}
 		if err == nil && r.GetError() != nil {
 			err = errors.New(r.GetError().GetMessage())
@@ -177,117 +181,61 @@ func (pg *placementGroups) reserveAt(p *placementGroup, node id.Node) {
 		pg.loop.locked(func() {
 			if err == nil {
 				l.labels = r.GetNodeLabels()
+			} else if r != nil && awaited() {
+				delete(s.links, e.Node) // The peer has refused, so it has nothing to release.
 			}
-			pg.onReservedAt(p, round, node, l, err)
+			pg.onReservedAt(p, e.Node, e.Ticket, err)
+		})
+	})
+}
+
+// limitWait calls fail if the bundles on this node are still pending after reserveTimeout. Until the deadline, it allows more time while
+// running tasks will make room for them.
+func (pg *placementGroups) limitWait(p *placementGroup, deadline int64, pending func() bool, fail func()) {
+	time.AfterFunc(pg.limits.reserve, func() {
+		pg.loop.locked(func() {
+			switch {
+			case !pending():
+			case pg.loop.now() < deadline && !pg.loop.closing() && p.task.Class.HasTurn(pg.sched):
+				pg.limitWait(p, deadline, pending, fail)
+			default:
+				fail()
+			}
 		})
 	})
 }
 
 var errNotReserved = errors.New("the resources did not become free in time")
 
-// onReservedAt records that a node has reserved its bundles, or has failed with err. l is nil for this node.
-func (pg *placementGroups) onReservedAt(p *placementGroup, round int, node id.Node, l *link, err error) {
+// onReservedAt records that a node has reserved its bundles, or has failed with err.
+func (pg *placementGroups) onReservedAt(p *placementGroup, node id.Node, ticket int, err error) {
 	s := p.multiNode
-	switch {
-	case p.removed || s.round != round:
-		if l != nil && err == nil {
-			pg.releaseAt(l, p)
-		}
-	case err != nil && !s.adopting:
+	if err != nil && s.Ticket(node) == ticket {
 		s.reason = fmt.Sprintf("node %v could not reserve its bundles: %v", node, err)
-		pg.planAgain(p, node[:])
-	default:
-		if err != nil {
-			pg.unreserveAt(p, []id.Node{node})
-		} else if l != nil {
-			s.links[node] = l
-		}
-		if s.missing--; s.missing > 0 {
-			return
-		}
-		if s.adopting = false; slices.Contains(s.nodes, id.Node{}) {
-			s.reserving, s.allReserved = nil, slices.ContainsFunc(s.nodes, func(node id.Node) bool { return node != id.Node{} })
-			pg.detached.save(p)
-			pg.locateAgain(p)
-			pg.plan(p)
-			return
-		}
-		pg.onAllReserved(p)
 	}
+	pg.apply(p, s.Reserved(node, ticket, err == nil, pg.loop.now()))
 }
 
-// releaseAt tells a peer to free its bundles of a group. The reply is ignored.
-func (pg *placementGroups) releaseAt(l *link, p *placementGroup) {
-	pg.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{
-		RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: p.id[:]},
-	}})
-}
-
-// unreserveAt frees the bundles of a group on the given nodes.
-func (pg *placementGroups) unreserveAt(p *placementGroup, nodes []id.Node) {
-	for _, node := range nodes {
-		if node == pg.id {
-			pg.unreserve(p)
-		} else if l := p.multiNode.links[node]; l != nil {
-			pg.releaseAt(l, p)
-		}
-		delete(p.multiNode.links, node)
-		for i := range p.multiNode.nodes {
-			if p.multiNode.nodes[i] == node {
-				p.multiNode.nodes[i] = id.Node{}
-			}
-		}
-	}
+// removalQuery returns the query with which a peer frees its bundles of a group.
+func (p *placementGroup) removalQuery() *mobulav1.Query {
+	return &mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: p.id[:]}}}
 }
 
 // nodeLost places again the bundles that were on the peer of a closed link.
 func (pg *placementGroups) nodeLost(l *link) {
 	for _, p := range pg.byID {
-		if p.multiNode == nil || p.multiNode.links[l.node] != l {
-			continue
-		}
-		if !p.multiNode.allReserved {
-			pg.planAgain(p, l.node[:])
-			continue
-		}
-		delete(p.multiNode.links, l.node)
-		for i, node := range p.multiNode.nodes {
-			if node == l.node {
-				p.multiNode.nodes[i] = id.Node{}
+		if s := p.multiNode; s != nil && s.links[l.node] == l {
+			if delete(s.links, l.node); !s.job.Ended() {
+				s.reason = "a node with some of its bundles was lost"
+				pg.apply(p, s.Lost(l.node, pg.loop.now()))
 			}
-		}
-		if !p.removed && !p.multiNode.job.Ended() {
-			p.info.State, p.multiNode.reason = mobulav1.PlacementGroupInfo_STATE_PENDING, "a node with some of its bundles was lost"
-			pg.detached.save(p)
-			pg.locateAgain(p)
-			pg.plan(p)
 		}
 	}
 }
 
-// planAgain frees the bundles of the current attempt, and starts another attempt after a pause. That attempt avoids the node failed,
-// unless failed is nil.
-func (pg *placementGroups) planAgain(p *placementGroup, failed []byte) {
-	s := p.multiNode
-	pg.unreserveAt(p, s.reserving)
-	s.reserving, s.adopting = nil, false
-	s.round++ // Replies to this attempt are ignored from now on.
-	if s.avoid = nil; failed != nil {
-		s.avoid = [][]byte{failed}
-	}
-	s.failures++
-	round := s.round
-	time.AfterFunc(backoff.Delay(planPause, planPauseMax, s.failures), func() {
-		pg.loop.locked(func() {
-			if !p.removed && !pg.loop.closing() && s.round == round {
-				pg.plan(p)
-			}
-		})
-	})
-}
-
-// answerReserved replies to the owner of a group when its bundles are reserved on this node, or when reserveTimeout has passed.
-func (pg *placementGroups) answerReserved(s *session, p *placementGroup, r *mobulav1.Reply) {
+// answerReserved replies to the owner of a group when its bundles are reserved on this node, or when they have waited for too long.
+func (pg *placementGroups) answerReserved(s *session, q *mobulav1.CreatePlacementGroup, r *mobulav1.Reply) {
+	p := pg.byID[[16]byte(q.GetPlacementGroupId())]
 	p.reserved = func(e *mobulav1.ErrorValue) {
 		p.reserved = nil
 		r.Error, r.NodeLabels = e, pg.labels
@@ -297,31 +245,25 @@ func (pg *placementGroups) answerReserved(s *session, p *placementGroup, r *mobu
 		p.reserved(nil)
 		return
 	}
-	time.AfterFunc(pg.limits.reserve, func() {
-		pg.loop.locked(func() {
-			if p.reserved != nil && pg.byID[p.id] == p {
-				pg.remove(p)
-				delete(pg.byID, p.id)
-				p.reserved(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: errNotReserved.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED})
-			}
-		})
-	})
+	deadline := pg.loop.now() + min(q.GetWaitNs(), bundleplan.WaitMaxNs)
+	pg.limitWait(p, deadline, func() bool { return p.reserved != nil && pg.byID[p.id] == p }, func() { pg.dropBundles(p) })
 }
 
-// onAllReserved marks a group as created, and lets its work start.
-func (pg *placementGroups) onAllReserved(p *placementGroup) {
-	p.multiNode.allReserved, p.multiNode.reason, p.multiNode.reserving = true, "", nil
-	p.info.State = mobulav1.PlacementGroupInfo_STATE_CREATED
-	p.info.BundleNodes = nil
-	for _, node := range p.multiNode.nodes {
-		p.info.BundleNodes = append(p.info.BundleNodes, node[:])
+// dropBundles frees and forgets the bundles of a peer's group, so that its owner may reserve bundles here again. A request that still
+// waits for them fails.
+func (pg *placementGroups) dropBundles(p *placementGroup) {
+	if pg.discard(p); p.reserved != nil {
+		p.reserved(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: errNotReserved.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED})
+	}
+}
+
+// onNodesChanged records the state of a group, and lets its work start on the nodes that have their bundles.
+func (pg *placementGroups) onNodesChanged(p *placementGroup) {
+	p.info.State = mobulav1.PlacementGroupInfo_STATE_PENDING
+	if s := p.multiNode; s.Complete() {
+		p.info.State, p.info.BundleNodes, s.reason = mobulav1.PlacementGroupInfo_STATE_CREATED, nodeBytes(s.Nodes()), ""
 	}
 	pg.detached.save(p)
-	pg.locateAgain(p)
-}
-
-// locateAgain routes the work of a group to the current nodes of its bundles.
-func (pg *placementGroups) locateAgain(p *placementGroup) {
 	for _, j := range pg.jobs.all() {
 		for _, t := range j.sortedTemplates() {
 			if t.group == p {
@@ -334,16 +276,16 @@ func (pg *placementGroups) locateAgain(p *placementGroup) {
 // locateInMultiNode sets where the tasks of a template run in a multi-node group.
 func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) {
 	s := p.multiNode
-	if !s.allReserved {
+	if !s.Usable() {
 		t.routing.undecided, spec.UnmetConstraint = true, "its placement group waits for resources"
 		return
 	}
 	usable, err := pg.poolOf(p.usableBundles(bundle))
 	here := false
-	for i, node := range s.nodes {
+	for i, node := range s.Nodes() {
 		switch {
 		case bundle != -1 && i != bundle || node == (id.Node{}):
-		case slices.Contains(s.reserving, node): // It replaces a lost node. Until it has the bundle, it would report the group as removed.
+		case s.Tentative(node): // It replaces a lost node. Until it has the bundle, it would report the group as removed.
 		case node == pg.id:
 			here = here || fitsBundle(p.pool, i, spec.Shape) && t.selects(pg.labels)
 		case s.links[node] != nil && !t.selects(s.links[node].labels):

@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -14,9 +15,11 @@ func TestWorkWaitsUntilTheNewNodeOfItsBundleHasReservedIt(t *testing.T) {
 	t.Parallel()
 	kept, replacement := id.Node{2}, id.Node{3}
 	bundle := &mobulav1.Bundle{Resources: map[string]int64{"CPU": unit}}
+	plan, effects := bundleplan.Adopt([]id.Node{kept, {}}, kept)
+	plan.Answered(effects[len(effects)-1].Ticket, []id.Node{replacement}, false, 1)
 	p := &placementGroup{
 		info:      &mobulav1.PlacementGroupInfo{Bundles: []*mobulav1.Bundle{bundle, bundle}},
-		multiNode: &multiNodeGroup{allReserved: true, nodes: []id.Node{kept, replacement}, reserving: []id.Node{replacement}},
+		multiNode: &multiNodeGroup{Plan: plan},
 	}
 	open(t).locked(func(n *Node) {
 		shape, err := n.resources.Shape(resource.Request{CPUs: unit})

@@ -62,6 +62,7 @@ type jobBudget struct {
 	tasks         int    // unfinished tasks
 	forwardedHere int    // the unfinished tasks that other nodes have forwarded to this node
 	maxTasks      int
+	priority      int32      // the job's priority in the scheduler
 	starved       []*session // drivers and peers that wait for room in the budget
 
 	starvedWorkers []*session // workers that wait for room in the reserve

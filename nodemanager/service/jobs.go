@@ -132,6 +132,9 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 	if jt.drainer.currentReason() != "" {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "use another node", "the node takes no new work: %s", jt.drainer.currentReason())
 	}
+	if reason := invalidPriority(h.GetPriority()); reason != "" {
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
+	}
 	if len(h.GetNamespace()) > jt.limits.name {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "namespace is longer than %d bytes", jt.limits.name)
 	}
@@ -144,7 +147,7 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 	j := &job{
 		namespace: h.GetNamespace(), program: h.GetProgram(), language: h.GetLanguage(), started: time.Now().UnixNano(),
 		code:      jobCode{functions: make(map[string]uint64, len(h.GetFunctions())), shipped: newShippedCode()},
-		budget:    jobBudget{maxTasks: jt.cfg.JobTasks},
+		budget:    jobBudget{maxTasks: jt.cfg.JobTasks, priority: h.GetPriority()},
 		workers:   jobWorkers{args: h.GetWorkerArgs(), dir: h.GetWorkingDir(), driverDir: h.GetWorkingDir(), env: h.GetWorkerEnv(), envs: make(map[string]map[string]string)},
 		templates: jobTemplates{byKey: make(map[string]*template), byNumber: make(map[uint32]*template)},
 	}
@@ -158,6 +161,7 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 // add enters a new job into the table, the scheduler and the lifecycle machine.
 func (jt *jobTable) add(j *job) {
 	j.sched = jt.sched.NewJob(j)
+	j.sched.SetPriority(j.budget.priority)
 	j.Init(j.sched, j)
 	j.code.digest = sync.OnceValue(func() []byte { return jt.hashProgram(j.id) })
 	j.MaxBytes = jt.cfg.JobBytes

@@ -174,6 +174,7 @@ func (x *forwarding) tasks() []*lifecycle.Task {
 func (x *forwarding) occupy(actor *template) {
 	holds := actor.class != nil && !actor.class.Spec().Shape.Empty()
 	for t, p := range x.capacity {
+		p.offer.Limit = 0
 		switch {
 		case t == actor && p.total > 0:
 			p.total--

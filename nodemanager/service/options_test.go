@@ -44,6 +44,7 @@ func decisions() map[protoreflect.Name]decision {
 		"namespace":     {func(o *mobulav1.Options) { o.Name, o.Namespace = "n", "s" }, by{a: "claimName"}},
 		"name":          {func(o *mobulav1.Options) { o.Name = "n" }, by{f: "taskRow", a: "TestNamesAreUnique", m: "taskRow"}},
 
+		"priority":       {func(o *mobulav1.Options) { o.Priority = &some }, by{f: "classify; the scheduler's model test", a: "classify; the scheduler's model test"}},
 		"num_returns":    {func(o *mobulav1.Options) { o.NumReturns = &some }, by{f: "TestTheOptionNumReturnsCounts", m: "TestTheOptionNumReturnsCounts"}},
 		"labels":         {func(o *mobulav1.Options) { o.Labels = map[string]string{"k": "v"} }, by{f: "taskRow", a: "actorRow", m: "taskRow"}},
 		"no_task_events": {func(o *mobulav1.Options) { o.NoTaskEvents = true }, by{f: "ListTasks", a: "ListTasks", m: "ListTasks"}},

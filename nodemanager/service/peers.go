@@ -140,7 +140,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 		ProtocolVersion: wire.ProtocolVersion, Build: pl.cfg.Build, Role: mobulav1.Role_ROLE_NODE, Pid: int32(pl.cfg.PID), Language: j.language,
 		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
 		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true, LanguageVersion: j.workers.host.version,
-		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "",
+		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "", Priority: j.budget.priority,
 	}
 	for name, fingerprint := range j.code.functions {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})

@@ -18,9 +18,14 @@ type sentQueries struct {
 
 // ask sends a query over a link and waits for the reply. It sets the id of q.
 func (pl *peerLinks) ask(ctx context.Context, l *link, q *mobulav1.Query) (*mobulav1.Reply, error) {
+	return pl.askIf(ctx, l, q, func() bool { return true })
+}
+
+// askIf is ask, but fails unless wanted returns true. It calls wanted under the lock, in the event that sends the query.
+func (pl *peerLinks) askIf(ctx context.Context, l *link, q *mobulav1.Query, wanted func() bool) (*mobulav1.Reply, error) {
 	answer := make(chan *mobulav1.Reply, 1)
 	pl.loop.locked(func() {
-		if l.session == nil {
+		if l.session == nil || !wanted() {
 			close(answer)
 			return
 		}

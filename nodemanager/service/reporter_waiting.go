@@ -97,6 +97,7 @@ func (rp *activityReporter) addQueued(c *scheduler.Class, add func(stateapi.Wait
 	reason, detail := rp.explainer.whyQueued(t)
 	x := rp.waitingLike(t, c.Queued(), reason, detail)
 	x.Group.Resources = rp.amounts(c.Spec().Shape)
+	x.Ahead = t.tmpl.workAhead(rp.sched, rp.loop.now())
 	if t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil && reason != mobulav1.WaitReason_WAIT_REASON_WORKER {
 		x.Demand = restrictionsOf(t.tmpl.options)
 	}
@@ -235,8 +236,8 @@ func (p *placementGroup) unplacedBundles() *mobulav1.Demand {
 	var taken []string
 	for i, b := range p.info.GetBundles() {
 		switch last := len(d.Bundles) - 1; {
-		case p.multiNode != nil && p.multiNode.nodes[i] != (id.Node{}):
-			taken = append(taken, p.multiNode.nodes[i].String())
+		case p.multiNode != nil && p.multiNode.Settled(i):
+			taken = append(taken, p.multiNode.Nodes()[i].String())
 		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()) && maps.Equal(d.Bundles[last].GetLabelSelector(), b.GetLabelSelector()):
 			d.Bundles[last].Count++
 		default:

@@ -16,7 +16,8 @@ import (
 // spillback forwards tasks to peers when they would wait on this node, cannot run here, or are better run elsewhere. This node remains the
 // owner of a forwarded task: it keeps the spec, owns the results, and retries the task if the peer is lost.
 //
-// A peer gets only as many tasks of a template as it reports that it can start soon (spillback_capacity.go). The others wait on this node.
+// A peer gets only as many tasks of a template as it reports that it can start soon (spillback_capacity.go). The others wait on this node,
+// except for a few that wait for their turn on peers that other jobs use (spillback_standby.go).
 // spillback also selects new peers (spillback_select.go), follows scheduling strategies (spillback_routing.go) and large arguments
 // (spillback_locality.go), returns tasks that it cannot start (spillback_decline.go), and recalls tasks that wait on a busy peer
 // (spillback_recall.go). Its state is kept in the links, the jobs and the templates.
@@ -94,6 +95,10 @@ func (sb *spillback) forwardExcess(c *scheduler.Class) {
 	for i, n := range scheduler.Distribute(left, rooms) {
 		left -= sb.forwardBacklog(links[i], t, n)
 	}
+	links, counts := t.assignStandby(left, sb.sched, sb.loop.now())
+	for i, n := range counts {
+		sb.forwardBacklog(links[i], t, n)
+	}
 	sb.findPeers(t, left)
 }
 
@@ -103,8 +108,12 @@ func (sb *spillback) refill(l *link, t *template) {
 		return
 	}
 	if left := sb.sched.Backlog(t.class, sb.loop.now()); left > 0 {
-		n := sb.batchRoomAt(l, t).Share(left, cmp.Or(len(t.routing.targets), len(t.job.links)))
-		sb.findPeers(t, left-sb.forwardBacklog(l, t, n))
+		peers := cmp.Or(len(t.routing.targets), len(t.job.links))
+		left -= sb.forwardBacklog(l, t, sb.batchRoomAt(l, t).Share(left, peers))
+		if peer := l.standbyFor(t, sb.loop.now()); peer.Room > 0 {
+			sb.forwardBacklog(l, t, peer.Refill(left, peers, t.standbyHere(sb.sched, sb.loop.now())))
+		}
+		sb.findPeers(t, left)
 	}
 }
 

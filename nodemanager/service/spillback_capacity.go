@@ -8,6 +8,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/standby"
 )
 
 // In a capacity report, a node tells a peer how many tasks of a template it accepts. A report reserves nothing. Further tasks wait on the
@@ -21,6 +22,10 @@ type remoteCapacity struct {
 	reported     bool   // the peer has sent a report
 	declined     bool   // the peer cannot run tasks of this template
 	next         int64  // the earliest time of the next request, after a report without free capacity
+
+	offer     standby.Offer
+	ahead     string // the work that goes first on the peer, in words
+	contested bool   // the template has had competitors on the peer, so its tasks there may be standby tasks
 
 	refusal *mobulav1.ErrorValue // what the peer lacks, if that is why declined is set
 }
@@ -122,8 +127,8 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		}
 		if m.GetRecall() {
 			sb.onRecall(s, t)
-		} else if t.class != nil && t.refused == nil && len(t.routing.targets) == 0 && t.class.AtWorkerLimit(sb.sched) {
-			t.job.workers.peerWaits = true // The peer repeats its request for as long as its tasks wait.
+		} else {
+			t.notePeerWaits(sb.sched, sb.loop.now())
 		}
 		sb.reportCapacity(s, t, true)
 		return nil
@@ -137,6 +142,7 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 			continue
 		}
 		p.total, p.concurrent, p.asked, p.reported = m.GetTasks(), m.GetConcurrent(), false, true
+		p.noteOffer(m, t.job, sb.loop.now())
 		if m.GetUseOwnBundles() && (!t.routing.usesOwnBundles || t.group == nil) {
 			t.routing.usesOwnBundles = true
 			sb.reclassify(t)
@@ -146,6 +152,9 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 			sb.forwardNext(t)
 		} else if p.total <= p.taken {
 			p.next = sb.loop.now() + requestPause(t.job)
+			if p.offer.Limit > int(p.taken) {
+				sb.refill(l, t)
+			}
 		} else {
 			sb.refill(l, t)
 		}
@@ -155,6 +164,17 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		break
 	}
 	return nil
+}
+
+// notePeerWaits records that a peer has asked for capacity. The peer repeats its request for as long as its tasks wait.
+func (t *template) notePeerWaits(sched *scheduler.Scheduler, now int64) {
+	if t.class == nil || t.refused != nil || len(t.routing.targets) > 0 {
+		return
+	}
+	t.class.Want(sched, now)
+	if t.class.AtWorkerLimit(sched) {
+		t.job.workers.peerWaits = true
+	}
 }
 
 // reportCapacity tells a peer how many tasks of a template it may have on this node. Without a request, it reports only if the peer uses at
@@ -177,7 +197,7 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 		return
 	}
 	if total, concurrent := sb.capacityFor(o, t); asked || total != o.reported || concurrent != o.concurrent {
-		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, o.report(total, concurrent))
+		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, t.withStandby(o.report(total, concurrent), sb.sched, sb.loop.now()))
 	}
 }
 

@@ -56,6 +56,7 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	switch p := l.capacity[t.tmpl]; {
 	case e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE:
 		p.total, p.reported, p.next = 0, true, sb.loop.now()+int64(capacityRequestPause)
+		p.offer.Limit = 0
 		t.tmpl.routing.unbatched++
 	case refuses(e):
 		sb.onRefused(l, t.tmpl, e)

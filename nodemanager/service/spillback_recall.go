@@ -23,6 +23,8 @@ const (
 	recallMax = 1024
 	// idleSearchPause is the delay after a search that has found no idle node. A search visits every link, and every peer may cause one.
 	idleSearchPause = 5 * time.Millisecond
+	// localityWait is the longest expected wait behind other jobs for which a task stays on the node that has its large arguments.
+	localityWait = time.Second
 )
 
 // reportOverdue tells the peers that have tasks in a class that those tasks may have to wait.
@@ -33,7 +35,7 @@ func (sb *spillback) reportOverdue(c *scheduler.Class) {
 	}
 	for _, l := range t.job.links {
 		if o := l.offered[t]; o != nil && o.taken > 0 {
-			m := o.report(sb.capacityFor(o, t))
+			m := t.withStandby(o.report(sb.capacityFor(o, t)), sb.sched, sb.loop.now())
 			m.Overdue = true
 			sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
 		}
@@ -41,24 +43,25 @@ func (sb *spillback) reportOverdue(c *scheduler.Class) {
 }
 
 // recallable reports whether the tasks of a template may be recalled. Actors stay, and so do tasks that a scheduling strategy has placed.
+// Standby tasks are an exception; see onOverdue.
 func (t *template) recallable() bool {
 	r := &t.routing
 	return t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !r.undecided && !r.spread && len(r.targets) == 0
 }
 
 // onOverdue recalls the tasks of a template that wait on a peer, if another node could start one now. They stay while this node has a
-// backlog of its own for the idle nodes.
+// backlog of its own for the idle nodes. Standby tasks of any kind are recalled, also for a much earlier turn on a busy node.
 func (sb *spillback) onOverdue(busy *link, t *template) {
 	r, now := &t.routing, sb.loop.now()
-	if !t.recallable() || t.refused != nil || t.job.Ended() || now < r.nextIdleSearch || sb.sched.Backlog(t.class, now) > 0 {
+	p := busy.capacity[t]
+	if !t.recallable() && !p.contested || r.undecided || t.refused != nil || t.job.Ended() || now < r.nextIdleSearch || sb.sched.Backlog(t.class, now) > 0 {
 		return
 	}
-	if _, openable := sb.sched.Concurrency(t.class, now); openable > t.class.Queued() || sb.hasIdlePeer(t, busy) {
+	if _, openable := sb.sched.Concurrency(t.class, now); openable > t.class.Queued() || sb.hasIdlePeer(t, busy) || t.hasEarlierTurn(busy, sb.sched, now) {
 		sb.loop.send(busy.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: busy.numbers[t], Asks: true, Recall: true})
 		return
 	}
 	r.nextIdleSearch = now + int64(idleSearchPause)
-	p := busy.capacity[t]
 	sb.findPeers(t, int(p.taken)-int(p.concurrent)) // The peer repeats its report, and a new peer may be idle by then.
 }
 
@@ -83,17 +86,26 @@ func (sb *spillback) hasIdlePeer(t *template, busy *link) bool {
 // onRecall returns the tasks of a template that a peer has forwarded and that wait for resources. The newest goes first, because the owner
 // puts each one at the front of its queue.
 func (sb *spillback) onRecall(s *session, t *template) {
-	if t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || t.class == nil || !t.class.Spec().Forwarded {
+	if t.class == nil || !t.class.Spec().Forwarded {
 		return
 	}
+	patient := t.class.Standby(sb.sched, sb.loop.now()).WaitNs < int64(localityWait)
 	for _, queued := range t.class.Surplus(recallMax) {
-		if w := taskOf(queued); queued.State() == scheduler.Queued && w.from == s && w.returnable() && w.heldOnlyByOwner() && !w.hasLargeLocalArgs() {
+		if w := taskOf(queued); queued.State() == scheduler.Queued && w.from == s && w.mayLeave(patient) {
 			w.extend().returned = true
 			sb.decline(w, "its owner has recalled it")
 		}
 	}
 	// This sends the errors and frees the results. Otherwise a ref in the next frame could find an error as its value.
 	sb.loop.flushEvent()
+}
+
+// mayLeave reports whether a recall returns a queued task. If patient is set, a task stays with its large arguments.
+func (t *task) mayLeave(patient bool) bool {
+	if !t.returnable() || patient && t.hasLargeLocalArgs() {
+		return false
+	}
+	return t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || t.heldOnlyByOwner()
 }
 
 // heldOnlyByOwner reports whether nothing on this node waits for the results of a forwarded task. Such a waiter would have to get them

@@ -9,6 +9,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
 // nodeStatus describes the node to the control plane: once when it registers, and then in every heartbeat. The agent sends the heartbeats.
@@ -24,7 +25,7 @@ func (ns *nodeStatus) load() (free []*mobulav1.Quantity, queued uint32) {
 	l := ns.sched.Ledger()
 	for i := range l.Columns() {
 		if c := columnOf(i); l.Total(c) > 0 {
-			free = append(free, &mobulav1.Quantity{Name: l.Name(c), Units: l.Free(c), Fractions: partlyUsed(l.FreeDevices(c))})
+			free = append(free, &mobulav1.Quantity{Name: l.Name(c), Units: l.Free(c), Fractions: partlyUsed(l.FreeDevices(c)), Tasks: taskUsage(ns.sched.TaskUsage(c))})
 		}
 	}
 	waiting := 0
@@ -71,6 +72,20 @@ func (ns *nodeStatus) quantities() (total, free map[string]int64) {
 		total[l.Name(c)], free[l.Name(c)] = l.Total(c), l.Free(c)
 	}
 	return total, free
+}
+
+// usageJobsMax is for how many jobs a heartbeat says what their tasks hold of a resource. The control plane has the same limit.
+const usageJobsMax = 16
+
+// taskUsage converts what running tasks hold for a heartbeat.
+func taskUsage(usage []scheduler.Usage) (tasks []*mobulav1.TaskUsage) {
+	for _, u := range usage[:min(len(usage), usageJobsMax)] {
+		if j, ok := u.Job.Record.(*job); ok {
+			jid := j.id // The heartbeat must not keep the job alive.
+			tasks = append(tasks, &mobulav1.TaskUsage{JobId: jid[:], Priority: u.Job.Priority(), Units: u.Units})
+		}
+	}
+	return tasks
 }
 
 // partlyUsed returns the free units of the devices that are neither idle nor full.

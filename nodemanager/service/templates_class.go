@@ -40,7 +40,7 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 	}
 	variables := t.environment()
 	spec := scheduler.Spec{Function: uint64(t.number), Shape: shape, Kind: scheduler.Shared, Env: envKey(variables), Actor: actor}
-	spec.Imports = importsKey(t)
+	spec.Imports, spec.Priority = importsKey(t), o.GetPriority()
 	ownDevices := shape.HasDevices() && o.GetIsolation() != mobulav1.Isolation_ISOLATION_SHARED
 	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || ownDevices || t.language != mobulav1.Language_LANGUAGE_GO {
 		spec.Kind = scheduler.Isolated

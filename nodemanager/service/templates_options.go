@@ -9,6 +9,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
 // validate says why a template's options cannot be honoured. It returns "" if they can.
@@ -57,7 +58,7 @@ func (tp *templateTable) validate(t *template, j *job) string {
 			return fmt.Sprintf("the name of a resource has %d bytes; it needs 1 to %d", len(name), tp.limits.name)
 		}
 	}
-	if reason := invalidEnv(o.GetEnv()); reason != "" {
+	if reason := cmp.Or(invalidEnv(o.GetEnv()), invalidPriority(o.GetPriority())); reason != "" {
 		return reason
 	}
 	if reason := j.notServed(t); reason != "" {
@@ -69,6 +70,14 @@ func (tp *templateTable) validate(t *template, j *job) string {
 	}
 	if wrong := misplaced(t.kind, o); len(wrong) > 0 {
 		return fmt.Sprintf("the options %s do not apply to %s", strings.Join(wrong, ", "), kindName(t.kind))
+	}
+	return ""
+}
+
+// invalidPriority says what is wrong with the priority of a job or a task. It returns "" if the priority is valid.
+func invalidPriority(priority int32) string {
+	if priority < scheduler.MinPriority || priority > scheduler.MaxPriority {
+		return fmt.Sprintf("priority is %d; it can be %d to %d", priority, scheduler.MinPriority, scheduler.MaxPriority)
 	}
 	return ""
 }
@@ -142,7 +151,7 @@ func misplaced(kind mobulav1.TemplateKind, o *mobulav1.Options) []string {
 		{"isolation", o.GetIsolation() != mobulav1.Isolation_ISOLATION_UNSPECIFIED},
 		{"accelerator_type", o.GetAcceleratorType() != ""}, {"runtime_env", o.GetRuntimeEnv() != ""},
 		{"label_selector", len(o.GetLabelSelector()) > 0}, {"fallback_strategy", len(o.GetFallbackStrategy()) > 0},
-		{"scheduling_strategy", o.GetSchedulingStrategy() != nil},
+		{"scheduling_strategy", o.GetSchedulingStrategy() != nil}, {"priority", o.Priority != nil},
 	}
 	actors := []option{
 		{"max_restarts", o.MaxRestarts != nil}, {"max_pending_calls", o.MaxPendingCalls != nil},

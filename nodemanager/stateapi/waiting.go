@@ -21,6 +21,8 @@ type Waiting struct {
 	Constraint string
 	// Needs is set if the reason INFEASIBLE holds only for this node. It says what another node must have to run the tasks.
 	Needs *mobulav1.FindRoomRequest
+	// Ahead says which work of another job or priority starts first. It may be empty.
+	Ahead string
 }
 
 // GetWaiting implements mobulav1.ActivityServiceServer.
@@ -43,6 +45,9 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 			w.checkAgainst(nodes())
 		}
 		g := w.Group
+		if w.Ahead != "" {
+			g.Detail = Shorten(w.Ahead + "; " + g.GetDetail())
+		}
 		own.Groups = append(own.Groups, g)
 		if d := w.Demand; d != nil {
 			d.Resources, d.Count, d.SinceUnixNs, d.Constraint = g.GetResources(), g.GetCount(), g.GetSinceUnixNs(), w.Constraint

@@ -660,7 +660,7 @@ func (x PutKey_Condition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PutKey_Condition.Descriptor instead.
 func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27, 0}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28, 0}
 }
 
 // RecordKey names a record, or the records that begin with it.
@@ -1044,7 +1044,9 @@ type Quantity struct {
 	// Units, as in Options.
 	Units int64 `protobuf:"varint,2,opt,name=units,proto3" json:"units,omitempty"`
 	// Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
-	Fractions     []int64 `protobuf:"varint,3,rep,packed,name=fractions,proto3" json:"fractions,omitempty"`
+	Fractions []int64 `protobuf:"varint,3,rep,packed,name=fractions,proto3" json:"fractions,omitempty"`
+	// In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+	Tasks         []*TaskUsage `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1100,6 +1102,77 @@ func (x *Quantity) GetFractions() []int64 {
 	return nil
 }
 
+func (x *Quantity) GetTasks() []*TaskUsage {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+// TaskUsage is the amount of a resource that becomes free when the running tasks of a job finish.
+type TaskUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job, 16 bytes.
+	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The job's priority.
+	Priority int32 `protobuf:"zigzag32,2,opt,name=priority,proto3" json:"priority,omitempty"`
+	// The amount.
+	Units         int64 `protobuf:"varint,3,opt,name=units,proto3" json:"units,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskUsage) Reset() {
+	*x = TaskUsage{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskUsage) ProtoMessage() {}
+
+func (x *TaskUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskUsage.ProtoReflect.Descriptor instead.
+func (*TaskUsage) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TaskUsage) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+func (x *TaskUsage) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *TaskUsage) GetUnits() int64 {
+	if x != nil {
+		return x.Units
+	}
+	return 0
+}
+
 // NodeLabel is a label of a node.
 type NodeLabel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1113,7 +1186,7 @@ type NodeLabel struct {
 
 func (x *NodeLabel) Reset() {
 	*x = NodeLabel{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[5]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1198,7 @@ func (x *NodeLabel) String() string {
 func (*NodeLabel) ProtoMessage() {}
 
 func (x *NodeLabel) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[5]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1211,7 @@ func (x *NodeLabel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLabel.ProtoReflect.Descriptor instead.
 func (*NodeLabel) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{5}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NodeLabel) GetName() string {
@@ -1190,7 +1263,7 @@ type NodeRecord struct {
 
 func (x *NodeRecord) Reset() {
 	*x = NodeRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[6]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1275,7 @@ func (x *NodeRecord) String() string {
 func (*NodeRecord) ProtoMessage() {}
 
 func (x *NodeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[6]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1288,7 @@ func (x *NodeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRecord.ProtoReflect.Descriptor instead.
 func (*NodeRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{6}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeRecord) GetRef() *NodeRef {
@@ -1340,7 +1413,7 @@ type JobRecord struct {
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[7]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1425,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[7]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1438,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{7}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JobRecord) GetJobId() []byte {
@@ -1495,7 +1568,7 @@ type ActorRecord struct {
 
 func (x *ActorRecord) Reset() {
 	*x = ActorRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[8]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1580,7 @@ func (x *ActorRecord) String() string {
 func (*ActorRecord) ProtoMessage() {}
 
 func (x *ActorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[8]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1593,7 @@ func (x *ActorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorRecord.ProtoReflect.Descriptor instead.
 func (*ActorRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{8}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ActorRecord) GetActorId() []byte {
@@ -1681,7 +1754,7 @@ type NameRecord struct {
 
 func (x *NameRecord) Reset() {
 	*x = NameRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[9]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1766,7 @@ func (x *NameRecord) String() string {
 func (*NameRecord) ProtoMessage() {}
 
 func (x *NameRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[9]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1779,7 @@ func (x *NameRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameRecord.ProtoReflect.Descriptor instead.
 func (*NameRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{9}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NameRecord) GetNamespace() string {
@@ -1758,7 +1831,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[10]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1843,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[10]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1856,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{10}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FunctionRecord) GetJobId() []byte {
@@ -1845,7 +1918,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[11]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1930,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[11]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1943,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{11}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeyRecord) GetNamespace() string {
@@ -1918,7 +1991,7 @@ type Will struct {
 
 func (x *Will) Reset() {
 	*x = Will{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2003,7 @@ func (x *Will) String() string {
 func (*Will) ProtoMessage() {}
 
 func (x *Will) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2016,7 @@ func (x *Will) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Will.ProtoReflect.Descriptor instead.
 func (*Will) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Will) GetValue() []byte {
@@ -1994,7 +2067,7 @@ type DetachedActor struct {
 
 func (x *DetachedActor) Reset() {
 	*x = DetachedActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2079,7 @@ func (x *DetachedActor) String() string {
 func (*DetachedActor) ProtoMessage() {}
 
 func (x *DetachedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2092,7 @@ func (x *DetachedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedActor.ProtoReflect.Descriptor instead.
 func (*DetachedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DetachedActor) GetHello() []byte {
@@ -2078,7 +2151,7 @@ type DetachedGroup struct {
 
 func (x *DetachedGroup) Reset() {
 	*x = DetachedGroup{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2163,7 @@ func (x *DetachedGroup) String() string {
 func (*DetachedGroup) ProtoMessage() {}
 
 func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2176,7 @@ func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedGroup.ProtoReflect.Descriptor instead.
 func (*DetachedGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DetachedGroup) GetRequest() *CreatePlacementGroup {
@@ -2156,7 +2229,7 @@ type LineageRecord struct {
 
 func (x *LineageRecord) Reset() {
 	*x = LineageRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2241,7 @@ func (x *LineageRecord) String() string {
 func (*LineageRecord) ProtoMessage() {}
 
 func (x *LineageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2254,7 @@ func (x *LineageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageRecord.ProtoReflect.Descriptor instead.
 func (*LineageRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LineageRecord) GetTaskId() []byte {
@@ -2242,7 +2315,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2327,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2340,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Command) GetSequence() uint64 {
@@ -2648,7 +2721,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2660,7 +2733,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2673,7 +2746,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RegisterNode) GetRef() *NodeRef {
@@ -2738,7 +2811,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2823,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2836,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DrainNode) GetRef() *NodeRef {
@@ -2793,7 +2866,7 @@ type MarkNodeDead struct {
 
 func (x *MarkNodeDead) Reset() {
 	*x = MarkNodeDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2805,7 +2878,7 @@ func (x *MarkNodeDead) String() string {
 func (*MarkNodeDead) ProtoMessage() {}
 
 func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2818,7 +2891,7 @@ func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDead.ProtoReflect.Descriptor instead.
 func (*MarkNodeDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MarkNodeDead) GetRef() *NodeRef {
@@ -2856,7 +2929,7 @@ type StartJob struct {
 
 func (x *StartJob) Reset() {
 	*x = StartJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +2941,7 @@ func (x *StartJob) String() string {
 func (*StartJob) ProtoMessage() {}
 
 func (x *StartJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +2954,7 @@ func (x *StartJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
 func (*StartJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StartJob) GetJobId() []byte {
@@ -2941,7 +3014,7 @@ type FinishJob struct {
 
 func (x *FinishJob) Reset() {
 	*x = FinishJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3026,7 @@ func (x *FinishJob) String() string {
 func (*FinishJob) ProtoMessage() {}
 
 func (x *FinishJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3039,7 @@ func (x *FinishJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJob.ProtoReflect.Descriptor instead.
 func (*FinishJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FinishJob) GetJobId() []byte {
@@ -3020,7 +3093,7 @@ type CreateActor struct {
 
 func (x *CreateActor) Reset() {
 	*x = CreateActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3032,7 +3105,7 @@ func (x *CreateActor) String() string {
 func (*CreateActor) ProtoMessage() {}
 
 func (x *CreateActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3045,7 +3118,7 @@ func (x *CreateActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateActor.ProtoReflect.Descriptor instead.
 func (*CreateActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateActor) GetActorId() []byte {
@@ -3137,7 +3210,7 @@ type MarkActorAlive struct {
 
 func (x *MarkActorAlive) Reset() {
 	*x = MarkActorAlive{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3222,7 @@ func (x *MarkActorAlive) String() string {
 func (*MarkActorAlive) ProtoMessage() {}
 
 func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3235,7 @@ func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorAlive.ProtoReflect.Descriptor instead.
 func (*MarkActorAlive) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MarkActorAlive) GetActorId() []byte {
@@ -3218,7 +3291,7 @@ type MarkActorDead struct {
 
 func (x *MarkActorDead) Reset() {
 	*x = MarkActorDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3303,7 @@ func (x *MarkActorDead) String() string {
 func (*MarkActorDead) ProtoMessage() {}
 
 func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3316,7 @@ func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorDead.ProtoReflect.Descriptor instead.
 func (*MarkActorDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MarkActorDead) GetActorId() []byte {
@@ -3289,7 +3362,7 @@ type EndActor struct {
 
 func (x *EndActor) Reset() {
 	*x = EndActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3374,7 @@ func (x *EndActor) String() string {
 func (*EndActor) ProtoMessage() {}
 
 func (x *EndActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3387,7 @@ func (x *EndActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActor.ProtoReflect.Descriptor instead.
 func (*EndActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EndActor) GetActorId() []byte {
@@ -3350,7 +3423,7 @@ type PutFunctions struct {
 
 func (x *PutFunctions) Reset() {
 	*x = PutFunctions{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3435,7 @@ func (x *PutFunctions) String() string {
 func (*PutFunctions) ProtoMessage() {}
 
 func (x *PutFunctions) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3448,7 @@ func (x *PutFunctions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFunctions.ProtoReflect.Descriptor instead.
 func (*PutFunctions) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutFunctions) GetFunctions() []*FunctionRecord {
@@ -3407,7 +3480,7 @@ type PutKey struct {
 
 func (x *PutKey) Reset() {
 	*x = PutKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3492,7 @@ func (x *PutKey) String() string {
 func (*PutKey) ProtoMessage() {}
 
 func (x *PutKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3432,7 +3505,7 @@ func (x *PutKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKey.ProtoReflect.Descriptor instead.
 func (*PutKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PutKey) GetNamespace() string {
@@ -3492,7 +3565,7 @@ type DeleteKey struct {
 
 func (x *DeleteKey) Reset() {
 	*x = DeleteKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3504,7 +3577,7 @@ func (x *DeleteKey) String() string {
 func (*DeleteKey) ProtoMessage() {}
 
 func (x *DeleteKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3517,7 +3590,7 @@ func (x *DeleteKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKey.ProtoReflect.Descriptor instead.
 func (*DeleteKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteKey) GetNamespace() string {
@@ -3561,7 +3634,7 @@ type InheritActor struct {
 
 func (x *InheritActor) Reset() {
 	*x = InheritActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3573,7 +3646,7 @@ func (x *InheritActor) String() string {
 func (*InheritActor) ProtoMessage() {}
 
 func (x *InheritActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3586,7 +3659,7 @@ func (x *InheritActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
 func (*InheritActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *InheritActor) GetActorId() []byte {
@@ -3635,7 +3708,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3720,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3733,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -3681,7 +3754,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3766,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3779,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -3729,7 +3802,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3814,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3827,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -3803,7 +3876,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3815,7 +3888,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3828,7 +3901,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -3919,7 +3992,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3931,7 +4004,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3944,7 +4017,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -3971,7 +4044,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3983,7 +4056,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3996,7 +4069,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -4044,7 +4117,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4056,7 +4129,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4069,7 +4142,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -4113,7 +4186,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4125,7 +4198,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4138,7 +4211,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -4166,7 +4239,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4251,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4264,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -4214,7 +4287,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4299,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4312,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -4271,7 +4344,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4356,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4369,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -4337,7 +4410,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4422,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4435,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -4420,7 +4493,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4505,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4518,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -4526,7 +4599,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4538,7 +4611,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4551,7 +4624,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -4586,7 +4659,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4598,7 +4671,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4611,7 +4684,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -4636,7 +4709,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4721,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4734,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -4706,7 +4779,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4791,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4804,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -4818,7 +4891,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4830,7 +4903,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4843,7 +4916,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -4868,7 +4941,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +4953,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +4966,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -4928,7 +5001,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4940,7 +5013,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4953,7 +5026,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -4980,7 +5053,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4992,7 +5065,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5005,7 +5078,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -5051,7 +5124,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5136,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5149,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -5131,7 +5204,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5143,7 +5216,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5156,7 +5229,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -5257,7 +5330,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5269,7 +5342,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5282,7 +5355,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -5421,7 +5494,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5433,7 +5506,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5446,7 +5519,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -5474,7 +5547,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5486,7 +5559,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5499,7 +5572,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -5520,7 +5593,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5532,7 +5605,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5545,7 +5618,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -5568,7 +5641,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5580,7 +5653,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5593,7 +5666,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -5623,7 +5696,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5635,7 +5708,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5648,7 +5721,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -5689,7 +5762,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5701,7 +5774,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5714,7 +5787,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5781,7 +5854,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5793,7 +5866,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5806,7 +5879,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5848,7 +5921,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +5933,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +5946,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -5922,7 +5995,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5934,7 +6007,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5947,7 +6020,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -5995,7 +6068,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6007,7 +6080,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6020,7 +6093,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -6062,7 +6135,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6074,7 +6147,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6087,7 +6160,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -6108,7 +6181,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6120,7 +6193,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6133,7 +6206,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -6156,7 +6229,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6168,7 +6241,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6181,7 +6254,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -6225,7 +6298,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6310,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6323,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -6331,7 +6404,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6416,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6356,7 +6429,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -6393,7 +6466,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6405,7 +6478,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6418,7 +6491,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -6458,7 +6531,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6470,7 +6543,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6483,7 +6556,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -6546,7 +6619,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6558,7 +6631,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6571,7 +6644,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -6598,7 +6671,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6683,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6696,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -6667,14 +6740,22 @@ type PlaceBundlesRequest struct {
 	Avoid [][]byte `protobuf:"bytes,4,rep,name=avoid,proto3" json:"avoid,omitempty"`
 	// The nodes that have other bundles of this group, 16 bytes each and at most 1,000. A node may be listed once for each bundle. STRICT_PACK
 	// requires the same node, and STRICT_SPREAD excludes these nodes. PACK prefers them, and SPREAD prefers other nodes.
-	Taken         [][]byte `protobuf:"bytes,5,rep,name=taken,proto3" json:"taken,omitempty"`
+	Taken [][]byte `protobuf:"bytes,5,rep,name=taken,proto3" json:"taken,omitempty"`
+	// The group, 16 bytes. If it does not fit, it goes before groups with a lower priority for as long as the request is repeated.
+	PlacementGroupId []byte `protobuf:"bytes,6,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
+	// The group's job, 16 bytes.
+	JobId []byte `protobuf:"bytes,7,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The job's priority.
+	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Whether the bundles may get resources that running tasks of other jobs hold, unless those jobs have a higher priority.
+	MayWait       bool `protobuf:"varint,9,opt,name=may_wait,json=mayWait,proto3" json:"may_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6686,7 +6767,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6699,7 +6780,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -6737,6 +6818,34 @@ func (x *PlaceBundlesRequest) GetTaken() [][]byte {
 	return nil
 }
 
+func (x *PlaceBundlesRequest) GetPlacementGroupId() []byte {
+	if x != nil {
+		return x.PlacementGroupId
+	}
+	return nil
+}
+
+func (x *PlaceBundlesRequest) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+func (x *PlaceBundlesRequest) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *PlaceBundlesRequest) GetMayWait() bool {
+	if x != nil {
+		return x.MayWait
+	}
+	return false
+}
+
 // BundleDemand is what one bundle reserves.
 type BundleDemand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6750,7 +6859,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6871,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6884,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -6804,13 +6913,15 @@ type PlaceBundlesResponse struct {
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Whether the request had conditions on labels, and they were applied. An older server ignores them.
 	LabelsApplied bool `protobuf:"varint,4,opt,name=labels_applied,json=labelsApplied,proto3" json:"labels_applied,omitempty"`
+	// Whether some of the bundles fit on their nodes only after running tasks have finished.
+	Waits         bool `protobuf:"varint,5,opt,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6822,7 +6933,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6835,7 +6946,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -6866,6 +6977,13 @@ func (x *PlaceBundlesResponse) GetLabelsApplied() bool {
 	return false
 }
 
+func (x *PlaceBundlesResponse) GetWaits() bool {
+	if x != nil {
+		return x.Waits
+	}
+	return false
+}
+
 // GetLoadsRequest asks what the nodes have free.
 type GetLoadsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6875,7 +6993,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6887,7 +7005,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6900,7 +7018,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 // GetLoadsResponse has a row for each node that sends heartbeats.
@@ -6914,7 +7032,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6926,7 +7044,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6939,7 +7057,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -6966,7 +7084,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6978,7 +7096,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6991,7 +7109,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -7041,7 +7159,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7053,7 +7171,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7066,7 +7184,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -7119,7 +7237,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7131,7 +7249,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7144,7 +7262,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -7179,7 +7297,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7191,7 +7309,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7204,7 +7322,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -7225,7 +7343,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7237,7 +7355,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7250,7 +7368,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -7286,11 +7404,16 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.CauseKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12&\n" +
 	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12.\n" +
-	"\x13exit_status_unknown\x18\x04 \x01(\bR\x11exitStatusUnknown\"R\n" +
+	"\x13exit_status_unknown\x18\x04 \x01(\bR\x11exitStatusUnknown\"~\n" +
 	"\bQuantity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05units\x18\x02 \x01(\x03R\x05units\x12\x1c\n" +
-	"\tfractions\x18\x03 \x03(\x03R\tfractions\"5\n" +
+	"\tfractions\x18\x03 \x03(\x03R\tfractions\x12*\n" +
+	"\x05tasks\x18\x04 \x03(\v2\x14.mobula.v1.TaskUsageR\x05tasks\"T\n" +
+	"\tTaskUsage\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12\x1a\n" +
+	"\bpriority\x18\x02 \x01(\x11R\bpriority\x12\x14\n" +
+	"\x05units\x18\x03 \x01(\x03R\x05units\"5\n" +
 	"\tNodeLabel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xe4\x03\n" +
@@ -7699,21 +7822,26 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
 	"\bhostname\x18\x03 \x01(\tR\bhostname\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xdb\x01\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xd7\x02\n" +
 	"\x13PlaceBundlesRequest\x12&\n" +
 	"\x04from\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x04from\x121\n" +
 	"\abundles\x18\x02 \x03(\v2\x17.mobula.v1.BundleDemandR\abundles\x12=\n" +
 	"\bstrategy\x18\x03 \x01(\x0e2!.mobula.v1.PlacementGroupStrategyR\bstrategy\x12\x14\n" +
 	"\x05avoid\x18\x04 \x03(\fR\x05avoid\x12\x14\n" +
-	"\x05taken\x18\x05 \x03(\fR\x05taken\"i\n" +
+	"\x05taken\x18\x05 \x03(\fR\x05taken\x12,\n" +
+	"\x12placement_group_id\x18\x06 \x01(\fR\x10placementGroupId\x12\x15\n" +
+	"\x06job_id\x18\a \x01(\fR\x05jobId\x12\x1a\n" +
+	"\bpriority\x18\b \x01(\x11R\bpriority\x12\x19\n" +
+	"\bmay_wait\x18\t \x01(\bR\amayWait\"i\n" +
 	"\fBundleDemand\x12+\n" +
 	"\x06demand\x18\x01 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\x12,\n" +
-	"\x06labels\x18\x02 \x03(\v2\x14.mobula.v1.NodeLabelR\x06labels\"\x92\x01\n" +
+	"\x06labels\x18\x02 \x03(\v2\x14.mobula.v1.NodeLabelR\x06labels\"\xa8\x01\n" +
 	"\x14PlaceBundlesResponse\x12%\n" +
 	"\x05rooms\x18\x01 \x03(\v2\x0f.mobula.v1.RoomR\x05rooms\x12\x14\n" +
 	"\x05never\x18\x02 \x01(\bR\x05never\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12%\n" +
-	"\x0elabels_applied\x18\x04 \x01(\bR\rlabelsApplied\"\x11\n" +
+	"\x0elabels_applied\x18\x04 \x01(\bR\rlabelsApplied\x12\x14\n" +
+	"\x05waits\x18\x05 \x01(\bR\x05waits\"\x11\n" +
 	"\x0fGetLoadsRequest\"=\n" +
 	"\x10GetLoadsResponse\x12)\n" +
 	"\x05loads\x18\x01 \x03(\v2\x13.mobula.v1.NodeLoadR\x05loads\"\x88\x01\n" +
@@ -7834,7 +7962,7 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -7851,244 +7979,246 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(*NodeRef)(nil),               // 12: mobula.v1.NodeRef
 	(*Cause)(nil),                 // 13: mobula.v1.Cause
 	(*Quantity)(nil),              // 14: mobula.v1.Quantity
-	(*NodeLabel)(nil),             // 15: mobula.v1.NodeLabel
-	(*NodeRecord)(nil),            // 16: mobula.v1.NodeRecord
-	(*JobRecord)(nil),             // 17: mobula.v1.JobRecord
-	(*ActorRecord)(nil),           // 18: mobula.v1.ActorRecord
-	(*NameRecord)(nil),            // 19: mobula.v1.NameRecord
-	(*FunctionRecord)(nil),        // 20: mobula.v1.FunctionRecord
-	(*KeyRecord)(nil),             // 21: mobula.v1.KeyRecord
-	(*Will)(nil),                  // 22: mobula.v1.Will
-	(*DetachedActor)(nil),         // 23: mobula.v1.DetachedActor
-	(*DetachedGroup)(nil),         // 24: mobula.v1.DetachedGroup
-	(*LineageRecord)(nil),         // 25: mobula.v1.LineageRecord
-	(*Command)(nil),               // 26: mobula.v1.Command
-	(*RegisterNode)(nil),          // 27: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 28: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 29: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 30: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 31: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 32: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 33: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 34: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 35: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 36: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 37: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 38: mobula.v1.DeleteKey
-	(*InheritActor)(nil),          // 39: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 40: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 41: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 42: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 43: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 44: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 45: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 46: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 47: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 48: mobula.v1.SetLayout
-	(*Split)(nil),                 // 49: mobula.v1.Split
-	(*Adopt)(nil),                 // 50: mobula.v1.Adopt
-	(*Mirror)(nil),                // 51: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 52: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 53: mobula.v1.Batch
-	(*BatchResult)(nil),           // 54: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 55: mobula.v1.LogEntry
-	(*Effect)(nil),                // 56: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 57: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 58: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 59: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 60: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 61: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 62: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 63: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 64: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 65: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 66: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 67: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 68: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 69: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 70: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 71: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 72: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 73: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 74: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 75: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 76: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 77: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 78: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 79: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 80: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 81: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 82: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 83: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 84: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 85: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 86: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 87: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 88: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 89: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 90: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 91: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 92: mobula.v1.RenewResponse
-	(Language)(0),                 // 93: mobula.v1.Language
-	(*CreatePlacementGroup)(nil),  // 94: mobula.v1.CreatePlacementGroup
-	(PlacementGroupStrategy)(0),   // 95: mobula.v1.PlacementGroupStrategy
+	(*TaskUsage)(nil),             // 15: mobula.v1.TaskUsage
+	(*NodeLabel)(nil),             // 16: mobula.v1.NodeLabel
+	(*NodeRecord)(nil),            // 17: mobula.v1.NodeRecord
+	(*JobRecord)(nil),             // 18: mobula.v1.JobRecord
+	(*ActorRecord)(nil),           // 19: mobula.v1.ActorRecord
+	(*NameRecord)(nil),            // 20: mobula.v1.NameRecord
+	(*FunctionRecord)(nil),        // 21: mobula.v1.FunctionRecord
+	(*KeyRecord)(nil),             // 22: mobula.v1.KeyRecord
+	(*Will)(nil),                  // 23: mobula.v1.Will
+	(*DetachedActor)(nil),         // 24: mobula.v1.DetachedActor
+	(*DetachedGroup)(nil),         // 25: mobula.v1.DetachedGroup
+	(*LineageRecord)(nil),         // 26: mobula.v1.LineageRecord
+	(*Command)(nil),               // 27: mobula.v1.Command
+	(*RegisterNode)(nil),          // 28: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 29: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 30: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 31: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 32: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 33: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 34: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 35: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 36: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 37: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 38: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 39: mobula.v1.DeleteKey
+	(*InheritActor)(nil),          // 40: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 41: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 42: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 43: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 44: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 45: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 46: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 47: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 48: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 49: mobula.v1.SetLayout
+	(*Split)(nil),                 // 50: mobula.v1.Split
+	(*Adopt)(nil),                 // 51: mobula.v1.Adopt
+	(*Mirror)(nil),                // 52: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 53: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 54: mobula.v1.Batch
+	(*BatchResult)(nil),           // 55: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 56: mobula.v1.LogEntry
+	(*Effect)(nil),                // 57: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 58: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 59: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 60: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 61: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 62: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 63: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 64: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 65: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 66: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 67: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 68: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 69: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 70: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 71: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 72: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 73: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 74: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 75: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 76: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 77: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 78: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 79: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 80: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 81: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 82: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 83: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 84: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 85: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 86: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 87: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 88: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 89: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 90: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 91: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 92: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 93: mobula.v1.RenewResponse
+	(Language)(0),                 // 94: mobula.v1.Language
+	(*CreatePlacementGroup)(nil),  // 95: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 96: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
-	16,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
-	17,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
-	18,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
-	19,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
-	20,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
-	21,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	25,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	17,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
+	18,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
+	19,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
+	20,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
+	21,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
+	22,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
+	26,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
 	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
 	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
-	12,  // 10: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
-	2,   // 11: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
-	14,  // 12: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
-	15,  // 13: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
-	13,  // 14: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
-	3,   // 15: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	93,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
-	12,  // 17: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
-	13,  // 18: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
-	4,   // 19: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
-	12,  // 20: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
-	13,  // 21: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
-	12,  // 22: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
-	18,  // 23: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	93,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	94,  // 25: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	12,  // 26: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	94,  // 27: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	27,  // 28: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	28,  // 29: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	29,  // 30: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	30,  // 31: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	31,  // 32: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	32,  // 33: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	33,  // 34: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	34,  // 35: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	35,  // 36: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	36,  // 37: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	37,  // 38: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	38,  // 39: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	40,  // 40: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	41,  // 41: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	42,  // 42: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	44,  // 43: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	48,  // 44: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	49,  // 45: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	50,  // 46: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	51,  // 47: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	39,  // 48: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	12,  // 49: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 50: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	15,  // 51: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 52: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 53: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 54: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	93,  // 55: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 56: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 57: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 58: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 59: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 60: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 61: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	20,  // 62: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 63: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 64: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	25,  // 65: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 66: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	43,  // 67: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 68: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	45,  // 69: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	47,  // 70: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	46,  // 71: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	63,  // 72: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 73: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	43,  // 74: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 75: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	26,  // 76: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	52,  // 77: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	53,  // 78: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 79: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	57,  // 80: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	58,  // 81: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	59,  // 82: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	52,  // 83: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	43,  // 84: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	46,  // 85: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	62,  // 86: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 87: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	60,  // 88: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	61,  // 89: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	56,  // 90: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	64,  // 91: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	73,  // 92: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	53,  // 93: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	54,  // 94: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 95: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 96: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 97: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 98: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 99: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 100: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 101: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	73,  // 102: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 103: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 104: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 105: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 106: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	56,  // 107: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	43,  // 108: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 109: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 110: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 111: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 112: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	15,  // 113: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	82,  // 114: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 115: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 116: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	84,  // 117: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	95,  // 118: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 119: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	15,  // 120: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	82,  // 121: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	88,  // 122: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 123: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 124: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 125: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	65,  // 126: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	67,  // 127: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	69,  // 128: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	71,  // 129: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	74,  // 130: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	76,  // 131: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	78,  // 132: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	80,  // 133: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	83,  // 134: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	86,  // 135: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	89,  // 136: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	91,  // 137: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	66,  // 138: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	68,  // 139: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	70,  // 140: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	72,  // 141: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	75,  // 142: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	77,  // 143: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	79,  // 144: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	81,  // 145: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	85,  // 146: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	87,  // 147: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	90,  // 148: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	92,  // 149: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	138, // [138:150] is the sub-list for method output_type
-	126, // [126:138] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	15,  // 10: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
+	12,  // 11: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
+	2,   // 12: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
+	14,  // 13: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
+	16,  // 14: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
+	13,  // 15: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
+	3,   // 16: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
+	94,  // 17: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	12,  // 18: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
+	13,  // 19: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
+	4,   // 20: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
+	12,  // 21: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
+	13,  // 22: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
+	12,  // 23: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
+	19,  // 24: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	94,  // 25: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	95,  // 26: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	12,  // 27: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	95,  // 28: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	28,  // 29: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	29,  // 30: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	30,  // 31: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	31,  // 32: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	32,  // 33: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	33,  // 34: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	34,  // 35: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	35,  // 36: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	36,  // 37: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	37,  // 38: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	38,  // 39: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	39,  // 40: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	41,  // 41: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	42,  // 42: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	43,  // 43: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	45,  // 44: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	49,  // 45: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	50,  // 46: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	51,  // 47: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	52,  // 48: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	40,  // 49: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	12,  // 50: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 51: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	16,  // 52: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 53: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 54: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 55: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	94,  // 56: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 57: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 58: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 59: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 60: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 61: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 62: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	21,  // 63: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 64: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 65: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	26,  // 66: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 67: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	44,  // 68: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 69: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	46,  // 70: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	48,  // 71: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	47,  // 72: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	64,  // 73: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 74: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	44,  // 75: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 76: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	27,  // 77: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	53,  // 78: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	54,  // 79: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 80: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	58,  // 81: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	59,  // 82: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	60,  // 83: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	53,  // 84: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	44,  // 85: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	47,  // 86: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	63,  // 87: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 88: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	61,  // 89: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	62,  // 90: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	57,  // 91: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	65,  // 92: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	74,  // 93: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	54,  // 94: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	55,  // 95: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 96: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 97: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 98: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 99: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 100: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 101: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 102: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	74,  // 103: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 104: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 105: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 106: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 107: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	57,  // 108: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	44,  // 109: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 110: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 111: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 112: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 113: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	16,  // 114: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	83,  // 115: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 116: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 117: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	85,  // 118: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	96,  // 119: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 120: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	16,  // 121: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	83,  // 122: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	89,  // 123: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 124: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 125: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 126: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	66,  // 127: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	68,  // 128: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	70,  // 129: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	72,  // 130: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	75,  // 131: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	77,  // 132: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	79,  // 133: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	81,  // 134: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	84,  // 135: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	87,  // 136: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	90,  // 137: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	92,  // 138: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	67,  // 139: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	69,  // 140: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	71,  // 141: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	73,  // 142: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	76,  // 143: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	78,  // 144: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	80,  // 145: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	82,  // 146: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	86,  // 147: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	88,  // 148: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	91,  // 149: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	93,  // 150: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	139, // [139:151] is the sub-list for method output_type
+	127, // [127:139] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -8107,7 +8237,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Record_Key)(nil),
 		(*Record_Lineage)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[16].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[17].OneofWrappers = []any{
 		(*Command_RegisterNode)(nil),
 		(*Command_DrainNode)(nil),
 		(*Command_MarkNodeDead)(nil),
@@ -8130,12 +8260,12 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_Mirror)(nil),
 		(*Command_InheritActor)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[46].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[47].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[53].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[54].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -8144,14 +8274,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[61].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   83,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

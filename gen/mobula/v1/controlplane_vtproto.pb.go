@@ -352,6 +352,18 @@ func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if len(m.Tasks) > 0 {
+		for iNdEx := len(m.Tasks) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Tasks[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = writeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x22
+		}
+	}
 	if len(m.Fractions) > 0 {
 		var pksize2 int
 		for _, num := range m.Fractions {
@@ -380,6 +392,44 @@ func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.Name) > 0 {
 		i = writeSpan(dAtA, i, m.Name)
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *TaskUsage) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	return marshal(m)
+}
+
+func (m *TaskUsage) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *TaskUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Units != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Units))
+		i--
+		dAtA[i] = 0x18
+	}
+	if m.Priority != 0 {
+		i = writeVarint(dAtA, i, uint64((uint32(m.Priority)<<1)^uint32((m.Priority>>31))))
+		i--
+		dAtA[i] = 0x10
+	}
+	if len(m.JobId) > 0 {
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4548,6 +4598,31 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.MayWait {
+		i--
+		if m.MayWait {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.Priority != 0 {
+		i = writeVarint(dAtA, i, uint64((uint32(m.Priority)<<1)^uint32((m.Priority>>31))))
+		i--
+		dAtA[i] = 0x40
+	}
+	if len(m.JobId) > 0 {
+		i = writeSpan(dAtA, i, m.JobId)
+		i--
+		dAtA[i] = 0x3a
+	}
+	if len(m.PlacementGroupId) > 0 {
+		i = writeSpan(dAtA, i, m.PlacementGroupId)
+		i--
+		dAtA[i] = 0x32
+	}
 	if len(m.Taken) > 0 {
 		for iNdEx := len(m.Taken) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Taken[iNdEx])
@@ -4659,6 +4734,16 @@ func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Waits {
+		i--
+		if m.Waits {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.LabelsApplied {
 		i--
 		if m.LabelsApplied {
@@ -5155,6 +5240,32 @@ func (m *Quantity) SizeVT() (n int) {
 			l += varintSize(uint64(e))
 		}
 		n += 1 + varintSize(uint64(l)) + l
+	}
+	if len(m.Tasks) > 0 {
+		for _, e := range m.Tasks {
+			l = e.SizeVT()
+			n += 1 + l + varintSize(uint64(l))
+		}
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
+func (m *TaskUsage) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.JobId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Priority != 0 {
+		n += 1 + protohelpers.SizeOfZigzag(uint64(m.Priority))
+	}
+	if m.Units != 0 {
+		n += 1 + varintSize(uint64(m.Units))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7347,6 +7458,20 @@ func (m *PlaceBundlesRequest) SizeVT() (n int) {
 			n += 1 + l + varintSize(uint64(l))
 		}
 	}
+	l = len(m.PlacementGroupId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.JobId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Priority != 0 {
+		n += 1 + protohelpers.SizeOfZigzag(uint64(m.Priority))
+	}
+	if m.MayWait {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -7393,6 +7518,9 @@ func (m *PlaceBundlesResponse) SizeVT() (n int) {
 		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.LabelsApplied {
+		n += 2
+	}
+	if m.Waits {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -7977,6 +8105,80 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return wrongWireType("Fractions", wireType)
+			}
+		case 4:
+			if wireType != 2 {
+				return wrongWireType("Tasks", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			appendMessage(&m.Tasks, &TaskUsage{})
+			if err := m.Tasks[len(m.Tasks)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		default:
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
+			if err != nil {
+				return err
+			}
+			iNdEx = next
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		fieldNum, wireType, next, err := readTag(dAtA, iNdEx)
+		if err != nil {
+			return err
+		}
+		iNdEx, _ = next, wireType
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return wrongWireType("JobId", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyBytes(&m.JobId, dAtA, iNdEx, postIndex)
+			iNdEx = postIndex
+		case 2:
+			if wireType != 0 {
+				return wrongWireType("Priority", wireType)
+			}
+			var v int32
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
+			}
+			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
+			m.Priority = v
+		case 3:
+			if wireType != 0 {
+				return wrongWireType("Units", wireType)
+			}
+			m.Units = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Units |= int64(varint)
+				iNdEx = next
 			}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)

@@ -787,7 +787,9 @@ type Hello struct {
 	// Between nodes: the ids of the job's links with the receiver that the sender has closed since it last opened one, 16 bytes each, at most 8.
 	ClosedLinkIds []byte `protobuf:"bytes,40,opt,name=closed_link_ids,json=closedLinkIds,proto3" json:"closed_link_ids,omitempty"`
 	// Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
-	UsesPermits   bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
+	UsesPermits bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
+	// Priority of the job, from -9 to 9. The work of a job with a higher priority starts first. See Welcome.priorities.
+	Priority      int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1039,6 +1041,13 @@ func (x *Hello) GetUsesPermits() bool {
 	return false
 }
 
+func (x *Hello) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
 // Limits that hold on both sides; docs/protocol.md has the table of defaults.
 type Limits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1195,7 +1204,9 @@ type Welcome struct {
 	// Whether the node applies Bundle.label_selector. An older node would ignore it, so a client must not send it to such a node.
 	BundleSelectors bool `protobuf:"varint,17,opt,name=bundle_selectors,json=bundleSelectors,proto3" json:"bundle_selectors,omitempty"`
 	// Whether the node applies Submit.name.
-	SubmitNames   bool `protobuf:"varint,18,opt,name=submit_names,json=submitNames,proto3" json:"submit_names,omitempty"`
+	SubmitNames bool `protobuf:"varint,18,opt,name=submit_names,json=submitNames,proto3" json:"submit_names,omitempty"`
+	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
+	Priorities    bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1352,6 +1363,13 @@ func (x *Welcome) GetBundleSelectors() bool {
 func (x *Welcome) GetSubmitNames() bool {
 	if x != nil {
 		return x.SubmitNames
+	}
+	return false
+}
+
+func (x *Welcome) GetPriorities() bool {
+	if x != nil {
+		return x.Priorities
 	}
 	return false
 }
@@ -2152,7 +2170,14 @@ type Vacancy struct {
 	// With `asks`: a reading of the sender's clock. The answer repeats it, so that the sender can measure the round trip.
 	AskedNs int64 `protobuf:"varint,10,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
 	// With `asks`: the round trip that the sender has measured. The receiver also accepts the tasks that it starts within that time.
-	RoundTripNs   int64 `protobuf:"varint,11,opt,name=round_trip_ns,json=roundTripNs,proto3" json:"round_trip_ns,omitempty"`
+	RoundTripNs int64 `protobuf:"varint,11,opt,name=round_trip_ns,json=roundTripNs,proto3" json:"round_trip_ns,omitempty"`
+	// Set while other jobs or priorities compete for the resources: how many tasks the receiver may have on the sender, including standby
+	// tasks, which wait there for their turn.
+	StandbyLimit uint32 `protobuf:"varint,12,opt,name=standby_limit,json=standbyLimit,proto3" json:"standby_limit,omitempty"`
+	// How long the first standby task is expected to wait.
+	StandbyWaitNs int64 `protobuf:"varint,13,opt,name=standby_wait_ns,json=standbyWaitNs,proto3" json:"standby_wait_ns,omitempty"`
+	// The work that starts before the template's tasks on the sender, for people; empty if there is none.
+	Ahead         string `protobuf:"bytes,14,opt,name=ahead,proto3" json:"ahead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2262,6 +2287,27 @@ func (x *Vacancy) GetRoundTripNs() int64 {
 		return x.RoundTripNs
 	}
 	return 0
+}
+
+func (x *Vacancy) GetStandbyLimit() uint32 {
+	if x != nil {
+		return x.StandbyLimit
+	}
+	return 0
+}
+
+func (x *Vacancy) GetStandbyWaitNs() int64 {
+	if x != nil {
+		return x.StandbyWaitNs
+	}
+	return 0
+}
+
+func (x *Vacancy) GetAhead() string {
+	if x != nil {
+		return x.Ahead
+	}
+	return ""
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -3073,7 +3119,9 @@ type CreatePlacementGroup struct {
 	// Its name within the namespace of the job; empty is none.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// Whether it outlives its job.
-	Detached      bool `protobuf:"varint,5,opt,name=detached,proto3" json:"detached,omitempty"`
+	Detached bool `protobuf:"varint,5,opt,name=detached,proto3" json:"detached,omitempty"`
+	// Between nodes: how long the bundles may wait for running tasks to finish. With 0, the receiver waits only a few seconds.
+	WaitNs        int64 `protobuf:"varint,6,opt,name=wait_ns,json=waitNs,proto3" json:"wait_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3141,6 +3189,13 @@ func (x *CreatePlacementGroup) GetDetached() bool {
 		return x.Detached
 	}
 	return false
+}
+
+func (x *CreatePlacementGroup) GetWaitNs() int64 {
+	if x != nil {
+		return x.WaitNs
+	}
+	return 0
 }
 
 // Bundle is one reservation of a placement group.
@@ -5473,7 +5528,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x89\t\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xa5\t\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5511,7 +5566,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
 	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12&\n" +
 	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
-	"\fuses_permits\x18) \x01(\bR\vusesPermits\x1a<\n" +
+	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12\x1a\n" +
+	"\bpriority\x18* \x01(\x11R\bpriority\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -5527,7 +5583,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xbf\x04\n" +
+	"storeBytes\"\xdf\x04\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5549,7 +5605,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
 	"\x06fences\x18\x10 \x01(\bR\x06fences\x12)\n" +
 	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\x12!\n" +
-	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\"6\n" +
+	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\x12\x1e\n" +
+	"\n" +
+	"priorities\x18\x13 \x01(\bR\n" +
+	"priorities\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +
@@ -5610,7 +5669,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xea\x02\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xcd\x03\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -5625,7 +5684,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0fuse_own_bundles\x18\t \x01(\bR\ruseOwnBundles\x12\x19\n" +
 	"\basked_ns\x18\n" +
 	" \x01(\x03R\aaskedNs\x12\"\n" +
-	"\rround_trip_ns\x18\v \x01(\x03R\vroundTripNs\"\xf9\x02\n" +
+	"\rround_trip_ns\x18\v \x01(\x03R\vroundTripNs\x12#\n" +
+	"\rstandby_limit\x18\f \x01(\rR\fstandbyLimit\x12&\n" +
+	"\x0fstandby_wait_ns\x18\r \x01(\x03R\rstandbyWaitNs\x12\x14\n" +
+	"\x05ahead\x18\x0e \x01(\tR\x05ahead\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
@@ -5695,13 +5757,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tdirectory\x18\x02 \x01(\bR\tdirectory\"=\n" +
 	"\tStateCall\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
-	"\arequest\x18\x02 \x01(\fR\arequest\"\xe0\x01\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\"\xf9\x01\n" +
 	"\x14CreatePlacementGroup\x12,\n" +
 	"\x12placement_group_id\x18\x01 \x01(\fR\x10placementGroupId\x12+\n" +
 	"\abundles\x18\x02 \x03(\v2\x11.mobula.v1.BundleR\abundles\x12=\n" +
 	"\bstrategy\x18\x03 \x01(\x0e2!.mobula.v1.PlacementGroupStrategyR\bstrategy\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x1a\n" +
-	"\bdetached\x18\x05 \x01(\bR\bdetached\"\xa4\x03\n" +
+	"\bdetached\x18\x05 \x01(\bR\bdetached\x12\x17\n" +
+	"\await_ns\x18\x06 \x01(\x03R\x06waitNs\"\xa4\x03\n" +
 	"\x06Bundle\x12>\n" +
 	"\tresources\x18\x01 \x03(\v2 .mobula.v1.Bundle.ResourcesEntryR\tresources\x12K\n" +
 	"\x0elabel_selector\x18\x02 \x03(\v2$.mobula.v1.Bundle.LabelSelectorEntryR\rlabelSelector\x12K\n" +

@@ -77,6 +77,13 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Priority != 0 {
+		i = writeVarint(dAtA, i, uint64((uint32(m.Priority)<<1)^uint32((m.Priority>>31))))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xd0
+	}
 	if m.UsesPermits {
 		i--
 		if m.UsesPermits {
@@ -423,6 +430,18 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Priorities {
+		i--
+		if m.Priorities {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.SubmitNames {
 		i--
 		if m.SubmitNames {
@@ -1141,6 +1160,21 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if len(m.Ahead) > 0 {
+		i = writeSpan(dAtA, i, m.Ahead)
+		i--
+		dAtA[i] = 0x72
+	}
+	if m.StandbyWaitNs != 0 {
+		i = writeVarint(dAtA, i, uint64(m.StandbyWaitNs))
+		i--
+		dAtA[i] = 0x68
+	}
+	if m.StandbyLimit != 0 {
+		i = writeVarint(dAtA, i, uint64(m.StandbyLimit))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.RoundTripNs != 0 {
 		i = writeVarint(dAtA, i, uint64(m.RoundTripNs))
 		i--
@@ -1907,6 +1941,11 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.WaitNs != 0 {
+		i = writeVarint(dAtA, i, uint64(m.WaitNs))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Detached {
 		i--
 		if m.Detached {
@@ -3789,6 +3828,9 @@ func (m *Hello) SizeVT() (n int) {
 	if m.UsesPermits {
 		n += 3
 	}
+	if m.Priority != 0 {
+		n += 2 + protohelpers.SizeOfZigzag(uint64(m.Priority))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3897,6 +3939,9 @@ func (m *Welcome) SizeVT() (n int) {
 		n += 3
 	}
 	if m.SubmitNames {
+		n += 3
+	}
+	if m.Priorities {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -4195,6 +4240,16 @@ func (m *Vacancy) SizeVT() (n int) {
 	}
 	if m.RoundTripNs != 0 {
 		n += 1 + varintSize(uint64(m.RoundTripNs))
+	}
+	if m.StandbyLimit != 0 {
+		n += 1 + varintSize(uint64(m.StandbyLimit))
+	}
+	if m.StandbyWaitNs != 0 {
+		n += 1 + varintSize(uint64(m.StandbyWaitNs))
+	}
+	l = len(m.Ahead)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4596,6 +4651,9 @@ func (m *CreatePlacementGroup) SizeVT() (n int) {
 	}
 	if m.Detached {
 		n += 2
+	}
+	if m.WaitNs != 0 {
+		n += 1 + varintSize(uint64(m.WaitNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5911,6 +5969,19 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.UsesPermits = bool(v != 0)
+		case 42:
+			if wireType != 0 {
+				return wrongWireType("Priority", wireType)
+			}
+			var v int32
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
+			}
+			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
+			m.Priority = v
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -6267,6 +6338,18 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.SubmitNames = bool(v != 0)
+		case 19:
+			if wireType != 0 {
+				return wrongWireType("Priorities", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Priorities = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -7565,6 +7648,39 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				m.RoundTripNs |= int64(varint)
 				iNdEx = next
 			}
+		case 12:
+			if wireType != 0 {
+				return wrongWireType("StandbyLimit", wireType)
+			}
+			m.StandbyLimit = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.StandbyLimit |= uint32(varint)
+				iNdEx = next
+			}
+		case 13:
+			if wireType != 0 {
+				return wrongWireType("StandbyWaitNs", wireType)
+			}
+			m.StandbyWaitNs = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.StandbyWaitNs |= int64(varint)
+				iNdEx = next
+			}
+		case 14:
+			if wireType != 2 {
+				return wrongWireType("Ahead", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyString(&m.Ahead, dAtA, iNdEx, postIndex)
+			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -8540,6 +8656,17 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.Detached = bool(v != 0)
+		case 6:
+			if wireType != 0 {
+				return wrongWireType("WaitNs", wireType)
+			}
+			m.WaitNs = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.WaitNs |= int64(varint)
+				iNdEx = next
+			}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

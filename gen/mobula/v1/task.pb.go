@@ -434,8 +434,10 @@ type Options struct {
 	TensorTransport bool `protobuf:"varint,32,opt,name=tensor_transport,json=tensorTransport,proto3" json:"tensor_transport,omitempty"`
 	// Object store memory; deprecated in Ray, and refused by the node.
 	ObjectStoreMemory int64 `protobuf:"varint,33,opt,name=object_store_memory,json=objectStoreMemory,proto3" json:"object_store_memory,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Priority among the tasks and actors of the same job, from -9 to 9; default 0. Higher starts first. See Welcome.priorities.
+	Priority      *int32 `protobuf:"zigzag32,34,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Options) Reset() {
@@ -695,6 +697,13 @@ func (x *Options) GetTensorTransport() bool {
 func (x *Options) GetObjectStoreMemory() int64 {
 	if x != nil {
 		return x.ObjectStoreMemory
+	}
+	return 0
+}
+
+func (x *Options) GetPriority() int32 {
+	if x != nil && x.Priority != nil {
+		return *x.Priority
 	}
 	return 0
 }
@@ -1195,7 +1204,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\tSoftEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
-	"\x04kind\"\xb0\x0f\n" +
+	"\x04kind\"\xde\x0f\n" +
 	"\aOptions\x12\x1e\n" +
 	"\bnum_cpus\x18\x01 \x01(\x03H\x00R\anumCpus\x88\x01\x01\x12\x1e\n" +
 	"\bnum_gpus\x18\x02 \x01(\x03H\x01R\anumGpus\x88\x01\x01\x12\x1b\n" +
@@ -1233,7 +1242,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x06labels\x18\x1e \x03(\v2\x1e.mobula.v1.Options.LabelsEntryR\x06labels\x12$\n" +
 	"\x0eno_task_events\x18\x1f \x01(\bR\fnoTaskEvents\x12)\n" +
 	"\x10tensor_transport\x18  \x01(\bR\x0ftensorTransport\x12.\n" +
-	"\x13object_store_memory\x18! \x01(\x03R\x11objectStoreMemory\x1a<\n" +
+	"\x13object_store_memory\x18! \x01(\x03R\x11objectStoreMemory\x12\x1f\n" +
+	"\bpriority\x18\" \x01(\x11H\bR\bpriority\x88\x01\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
@@ -1256,7 +1266,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\f_max_retriesB\x0f\n" +
 	"\r_max_restartsB\x13\n" +
 	"\x11_max_task_retriesB\x14\n" +
-	"\x12_max_pending_calls\"\xc7\x03\n" +
+	"\x12_max_pending_callsB\v\n" +
+	"\t_priority\"\xc7\x03\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +

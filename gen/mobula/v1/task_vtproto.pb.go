@@ -311,6 +311,13 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Priority != nil {
+		i = writeVarint(dAtA, i, uint64((uint32(*m.Priority)<<1)^uint32((*m.Priority>>31))))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.ObjectStoreMemory != 0 {
 		i = writeVarint(dAtA, i, uint64(m.ObjectStoreMemory))
 		i--
@@ -1100,6 +1107,9 @@ func (m *Options) SizeVT() (n int) {
 	}
 	if m.ObjectStoreMemory != 0 {
 		n += 2 + varintSize(uint64(m.ObjectStoreMemory))
+	}
+	if m.Priority != nil {
+		n += 2 + protohelpers.SizeOfZigzag(uint64(*m.Priority))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2332,6 +2342,19 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				m.ObjectStoreMemory |= int64(varint)
 				iNdEx = next
 			}
+		case 34:
+			if wireType != 0 {
+				return wrongWireType("Priority", wireType)
+			}
+			var v int32
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
+			}
+			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
+			m.Priority = &v
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

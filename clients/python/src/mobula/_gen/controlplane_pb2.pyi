@@ -195,14 +195,26 @@ class Cause(_message.Message):
     def __init__(self, kind: _Optional[_Union[CauseKind, str]] = ..., message: _Optional[str] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., exit_status_unknown: bool = ...) -> None: ...
 
 class Quantity(_message.Message):
-    __slots__ = ("name", "units", "fractions")
+    __slots__ = ("name", "units", "fractions", "tasks")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UNITS_FIELD_NUMBER: _ClassVar[int]
     FRACTIONS_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
     name: str
     units: int
     fractions: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, name: _Optional[str] = ..., units: _Optional[int] = ..., fractions: _Optional[_Iterable[int]] = ...) -> None: ...
+    tasks: _containers.RepeatedCompositeFieldContainer[TaskUsage]
+    def __init__(self, name: _Optional[str] = ..., units: _Optional[int] = ..., fractions: _Optional[_Iterable[int]] = ..., tasks: _Optional[_Iterable[_Union[TaskUsage, _Mapping]]] = ...) -> None: ...
+
+class TaskUsage(_message.Message):
+    __slots__ = ("job_id", "priority", "units")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    UNITS_FIELD_NUMBER: _ClassVar[int]
+    job_id: bytes
+    priority: int
+    units: int
+    def __init__(self, job_id: _Optional[bytes] = ..., priority: _Optional[int] = ..., units: _Optional[int] = ...) -> None: ...
 
 class NodeLabel(_message.Message):
     __slots__ = ("name", "value")
@@ -1087,17 +1099,25 @@ class Room(_message.Message):
     def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., address: _Optional[str] = ..., hostname: _Optional[str] = ..., tasks: _Optional[int] = ...) -> None: ...
 
 class PlaceBundlesRequest(_message.Message):
-    __slots__ = ("bundles", "strategy", "avoid", "taken")
+    __slots__ = ("bundles", "strategy", "avoid", "taken", "placement_group_id", "job_id", "priority", "may_wait")
     FROM_FIELD_NUMBER: _ClassVar[int]
     BUNDLES_FIELD_NUMBER: _ClassVar[int]
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
     AVOID_FIELD_NUMBER: _ClassVar[int]
     TAKEN_FIELD_NUMBER: _ClassVar[int]
+    PLACEMENT_GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    MAY_WAIT_FIELD_NUMBER: _ClassVar[int]
     bundles: _containers.RepeatedCompositeFieldContainer[BundleDemand]
     strategy: _session_pb2.PlacementGroupStrategy
     avoid: _containers.RepeatedScalarFieldContainer[bytes]
     taken: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, bundles: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., avoid: _Optional[_Iterable[bytes]] = ..., taken: _Optional[_Iterable[bytes]] = ..., **kwargs) -> None: ...
+    placement_group_id: bytes
+    job_id: bytes
+    priority: int
+    may_wait: bool
+    def __init__(self, bundles: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., avoid: _Optional[_Iterable[bytes]] = ..., taken: _Optional[_Iterable[bytes]] = ..., placement_group_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., priority: _Optional[int] = ..., may_wait: bool = ..., **kwargs) -> None: ...
 
 class BundleDemand(_message.Message):
     __slots__ = ("demand", "labels")
@@ -1108,16 +1128,18 @@ class BundleDemand(_message.Message):
     def __init__(self, demand: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., labels: _Optional[_Iterable[_Union[NodeLabel, _Mapping]]] = ...) -> None: ...
 
 class PlaceBundlesResponse(_message.Message):
-    __slots__ = ("rooms", "never", "reason", "labels_applied")
+    __slots__ = ("rooms", "never", "reason", "labels_applied", "waits")
     ROOMS_FIELD_NUMBER: _ClassVar[int]
     NEVER_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     LABELS_APPLIED_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FIELD_NUMBER: _ClassVar[int]
     rooms: _containers.RepeatedCompositeFieldContainer[Room]
     never: bool
     reason: str
     labels_applied: bool
-    def __init__(self, rooms: _Optional[_Iterable[_Union[Room, _Mapping]]] = ..., never: bool = ..., reason: _Optional[str] = ..., labels_applied: bool = ...) -> None: ...
+    waits: bool
+    def __init__(self, rooms: _Optional[_Iterable[_Union[Room, _Mapping]]] = ..., never: bool = ..., reason: _Optional[str] = ..., labels_applied: bool = ..., waits: bool = ...) -> None: ...
 
 class GetLoadsRequest(_message.Message):
     __slots__ = ()

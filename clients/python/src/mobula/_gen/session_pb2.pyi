@@ -138,7 +138,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids", "uses_permits")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids", "uses_permits", "priority")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -177,6 +177,7 @@ class Hello(_message.Message):
     LINK_ID_FIELD_NUMBER: _ClassVar[int]
     CLOSED_LINK_IDS_FIELD_NUMBER: _ClassVar[int]
     USES_PERMITS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
     role: Role
@@ -208,7 +209,8 @@ class Hello(_message.Message):
     link_id: bytes
     closed_link_ids: bytes
     uses_permits: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ...) -> None: ...
+    priority: int
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., priority: _Optional[int] = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -233,7 +235,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "priorities")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -252,6 +254,7 @@ class Welcome(_message.Message):
     FENCES_FIELD_NUMBER: _ClassVar[int]
     BUNDLE_SELECTORS_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_NAMES_FIELD_NUMBER: _ClassVar[int]
+    PRIORITIES_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
     job_id: bytes
@@ -270,7 +273,8 @@ class Welcome(_message.Message):
     fences: bool
     bundle_selectors: bool
     submit_names: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ...) -> None: ...
+    priorities: bool
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., priorities: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -397,7 +401,7 @@ class Credit(_message.Message):
     def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Vacancy(_message.Message):
-    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns")
+    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead")
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ASKS_FIELD_NUMBER: _ClassVar[int]
@@ -409,6 +413,9 @@ class Vacancy(_message.Message):
     USE_OWN_BUNDLES_FIELD_NUMBER: _ClassVar[int]
     ASKED_NS_FIELD_NUMBER: _ClassVar[int]
     ROUND_TRIP_NS_FIELD_NUMBER: _ClassVar[int]
+    STANDBY_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    STANDBY_WAIT_NS_FIELD_NUMBER: _ClassVar[int]
+    AHEAD_FIELD_NUMBER: _ClassVar[int]
     template: int
     tasks: int
     asks: bool
@@ -420,7 +427,10 @@ class Vacancy(_message.Message):
     use_own_bundles: bool
     asked_ns: int
     round_trip_ns: int
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ...) -> None: ...
+    standby_limit: int
+    standby_wait_ns: int
+    ahead: str
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ...) -> None: ...
 
 class Location(_message.Message):
     __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value")
@@ -567,18 +577,20 @@ class StateCall(_message.Message):
     def __init__(self, method: _Optional[str] = ..., request: _Optional[bytes] = ...) -> None: ...
 
 class CreatePlacementGroup(_message.Message):
-    __slots__ = ("placement_group_id", "bundles", "strategy", "name", "detached")
+    __slots__ = ("placement_group_id", "bundles", "strategy", "name", "detached", "wait_ns")
     PLACEMENT_GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     BUNDLES_FIELD_NUMBER: _ClassVar[int]
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     DETACHED_FIELD_NUMBER: _ClassVar[int]
+    WAIT_NS_FIELD_NUMBER: _ClassVar[int]
     placement_group_id: bytes
     bundles: _containers.RepeatedCompositeFieldContainer[Bundle]
     strategy: PlacementGroupStrategy
     name: str
     detached: bool
-    def __init__(self, placement_group_id: _Optional[bytes] = ..., bundles: _Optional[_Iterable[_Union[Bundle, _Mapping]]] = ..., strategy: _Optional[_Union[PlacementGroupStrategy, str]] = ..., name: _Optional[str] = ..., detached: bool = ...) -> None: ...
+    wait_ns: int
+    def __init__(self, placement_group_id: _Optional[bytes] = ..., bundles: _Optional[_Iterable[_Union[Bundle, _Mapping]]] = ..., strategy: _Optional[_Union[PlacementGroupStrategy, str]] = ..., name: _Optional[str] = ..., detached: bool = ..., wait_ns: _Optional[int] = ...) -> None: ...
 
 class Bundle(_message.Message):
     __slots__ = ("resources", "label_selector", "node_resources")

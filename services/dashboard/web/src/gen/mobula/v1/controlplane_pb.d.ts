@@ -165,6 +165,13 @@ export declare type Quantity = Message<"mobula.v1.Quantity"> & {
    * @generated from field: repeated int64 fractions = 3;
    */
   fractions: bigint[];
+
+  /**
+   * In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+   *
+   * @generated from field: repeated mobula.v1.TaskUsage tasks = 4;
+   */
+  tasks: TaskUsage[];
 };
 
 /**
@@ -193,6 +200,13 @@ export declare type QuantityJson = {
    * @generated from field: repeated int64 fractions = 3;
    */
   fractions?: string[];
+
+  /**
+   * In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+   *
+   * @generated from field: repeated mobula.v1.TaskUsage tasks = 4;
+   */
+  tasks?: TaskUsageJson[];
 };
 
 /**
@@ -200,6 +214,68 @@ export declare type QuantityJson = {
  * Use `create(QuantitySchema)` to create a new message.
  */
 export declare const QuantitySchema: GenMessage<Quantity, {jsonType: QuantityJson}>;
+
+/**
+ * TaskUsage is the amount of a resource that becomes free when the running tasks of a job finish.
+ *
+ * @generated from message mobula.v1.TaskUsage
+ */
+export declare type TaskUsage = Message<"mobula.v1.TaskUsage"> & {
+  /**
+   * The job, 16 bytes.
+   *
+   * @generated from field: bytes job_id = 1;
+   */
+  jobId: Uint8Array;
+
+  /**
+   * The job's priority.
+   *
+   * @generated from field: sint32 priority = 2;
+   */
+  priority: number;
+
+  /**
+   * The amount.
+   *
+   * @generated from field: int64 units = 3;
+   */
+  units: bigint;
+};
+
+/**
+ * TaskUsage is the amount of a resource that becomes free when the running tasks of a job finish.
+ *
+ * @generated from message mobula.v1.TaskUsage
+ */
+export declare type TaskUsageJson = {
+  /**
+   * The job, 16 bytes.
+   *
+   * @generated from field: bytes job_id = 1;
+   */
+  jobId?: string;
+
+  /**
+   * The job's priority.
+   *
+   * @generated from field: sint32 priority = 2;
+   */
+  priority?: number;
+
+  /**
+   * The amount.
+   *
+   * @generated from field: int64 units = 3;
+   */
+  units?: string;
+};
+
+/**
+ * Describes the message mobula.v1.TaskUsage.
+ * Use `create(TaskUsageSchema)` to create a new message.
+ */
+export declare const TaskUsageSchema: GenMessage<TaskUsage, {jsonType: TaskUsageJson}>;
 
 /**
  * NodeLabel is a label of a node.
