@@ -311,7 +311,7 @@ func (f *file) options(o model.Options) {
 		value *int
 	}{
 		{"MaxRetries", o.MaxRetries}, {"MaxRestarts", o.MaxRestarts}, {"MaxTaskRetries", o.MaxTaskRetries},
-		{"MaxPendingCalls", o.MaxPendingCalls}, {"MaxConcurrency", o.MaxConcurrency}, {"Backpressure", o.Backpressure},
+		{"MaxPendingCalls", o.MaxPendingCalls}, {"MaxConcurrency", o.MaxConcurrency}, {"Backpressure", o.Backpressure}, {"Priority", o.Priority},
 	} {
 		if c.value != nil {
 			add("%s(%d)", f.mobula(c.name), *c.value)

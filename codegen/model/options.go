@@ -48,6 +48,8 @@ type Options struct {
 	MaxConcurrency *int
 	// Backpressure is how many items a stream may be ahead of its reader; nil if not given.
 	Backpressure *int
+	// Priority orders the work of one job; nil if not given.
+	Priority *int
 	// RetryErrors is true if errors of the user's code are retried: those in RetryNames, or any if there are none.
 	RetryErrors bool
 	// RetryNames are registered names of errors, sorted.
@@ -137,6 +139,8 @@ var knownOptions = []option{
 		func(o *Options, v string) (err error) { o.MaxTaskRetries, err = count(v, -1); return err }},
 	{"memory", OnTask | OnActor, "bytes such as 1048576, 512MiB or 1.5GiB", false,
 		func(o *Options, v string) (err error) { o.Memory, err = memory(v); return err }},
+	{"priority", OnTask | OnActor, "a whole number from -9 to 9", false,
+		func(o *Options, v string) (err error) { o.Priority, err = priority(v); return err }},
 	{"resources", OnTask | OnActor, "name:units pairs such as tpu:2,licence:0.5", false,
 		func(o *Options, v string) (err error) { o.Resources, err = resources(v); return err }},
 	{"retry_errors", OnTask | OnMethod, "nothing, for any error, or registered names such as Busy,Timeout", true,
@@ -361,4 +365,16 @@ func names(s string) ([]string, error) {
 		}
 	}
 	return list, nil
+}
+
+// priorityMax is the highest priority. Its negative is the lowest.
+const priorityMax = 9
+
+// priority parses a priority.
+func priority(s string) (*int, error) {
+	n, err := count(s, -priorityMax)
+	if err == nil && *n > priorityMax {
+		return nil, fmt.Errorf("%d is more than %d", *n, priorityMax)
+	}
+	return n, err
 }

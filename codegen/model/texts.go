@@ -16,7 +16,7 @@ func (o *Options) Texts() map[string]string {
 	}
 	for name, v := range map[string]*int{
 		"max_retries": o.MaxRetries, "max_restarts": o.MaxRestarts, "max_task_retries": o.MaxTaskRetries,
-		"max_pending_calls": o.MaxPendingCalls, "max_concurrency": o.MaxConcurrency, "backpressure": o.Backpressure,
+		"max_pending_calls": o.MaxPendingCalls, "max_concurrency": o.MaxConcurrency, "backpressure": o.Backpressure, "priority": o.Priority,
 	} {
 		if v != nil {
 			out[name] = strconv.Itoa(*v)

@@ -369,6 +369,7 @@ func pairs(write func(string) string) func(*file, string) string {
 var (
 	common = []option{
 		{"cpu", "num_cpus", plain}, {"gpu", "num_gpus", plain}, {"memory", "memory", plain},
+		{"priority", "priority", plain},
 		{"resources", "resources", pairs(func(v string) string { return v })}, {"label", "_labels", pairs(quote)},
 		{"isolation", "isolated", func(*file, string) string { return "True" }},
 	}

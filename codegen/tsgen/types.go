@@ -439,7 +439,8 @@ func pairs(write func(string) string) func(string) string {
 // The options of tasks, actors and methods, in the order in which they are written.
 var (
 	common = []option{
-		{"cpu", "numCpus", plain}, {"gpu", "numGpus", plain}, {"memory", "memory", plain}, {"resources", "resources", pairs(plain)}, {"label", "labels", pairs(quote)},
+		{"cpu", "numCpus", plain}, {"gpu", "numGpus", plain}, {"memory", "memory", plain}, {"priority", "priority", plain},
+		{"resources", "resources", pairs(plain)}, {"label", "labels", pairs(quote)},
 		{"isolation", "isolated", func(string) string { return "true" }},
 	}
 	backpressure  = option{"backpressure", "backpressure", plain}

@@ -115,3 +115,18 @@ func ExampleInBundle() {
 	// Output:
 	// a b
 }
+
+func ExamplePriority() {
+	ctx, stop, err := mobula.Init(context.Background(), mobula.WithCPUs(1), mobula.WithPriority(-5))
+	check(err)
+	defer stop()
+	holder := demo.NewCalculatorRemote(ctx, mobula.CPU(1))
+	must(holder.AddRemote(ctx, 1).Get(ctx))
+	endless := demo.BlockRemote(ctx)
+	urgent := demo.SquareRemote(ctx, 3, mobula.Priority(5))
+	check(mobula.Kill(holder)) // The only CPU goes to the urgent task, although it was submitted later.
+	fmt.Println(urgent.Get(ctx))
+	check(mobula.Cancel(endless))
+	// Output:
+	// 9 <nil>
+}

@@ -43,6 +43,7 @@ type initConfig struct {
 	address    string
 	hasAddress bool
 	namespace  string
+	priority   string // empty without WithPriority
 	cpus       float64
 	gpus       *int
 	memory     int64
@@ -244,11 +245,16 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 
 // connect opens the session, starting a node for it if there is no address.
 func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Context) error, error) {
+	priority, err := c.jobPriority()
+	if err != nil {
+		return nil, nil, err
+	}
 	executable, err := c.openExecutable(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	cfg := session.Config{Hello: hello(c), Executable: executable}
+	cfg.Hello.Priority = priority
 	var p *printer
 	if !c.quiet {
 		p = newPrinter(c.output)
@@ -267,6 +273,9 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	if err != nil {
 		_ = executable.Close() // closed already if the session had it
 		return nil, nil, err
+	}
+	if priority != 0 && !s.Welcome().GetPriorities() {
+		return nil, nil, errors.Join(session.ErrNoPriorities, s.Close(ctx, ""), closeNode(ctx))
 	}
 	node, _ := id.FromBytes[id.Node](s.Welcome().GetNodeId()) // zero when it does not say
 	tracer, err := telemetry.Open(ctx, telemetry.Config{Role: "driver", UseGlobal: true, NodeID: node, JobID: s.Job()})

@@ -247,3 +247,26 @@ func reported(dir string) []string {
 	slices.Sort(all)
 	return all
 }
+
+func TestAJobTakesItsPriorityFromTheOptionOrTheEnvironment(t *testing.T) {
+	t.Setenv("MOBULA_PRIORITY", "urgent")
+	for _, options := range [][]mobula.InitOption{nil, {mobula.WithPriority(10)}} {
+		if _, _, err := mobula.Init(t.Context(), options...); err == nil || !strings.Contains(err.Error(), "from -9 to 9") {
+			t.Fatalf("an invalid priority gives %v", err)
+		}
+	}
+	t.Setenv("MOBULA_PRIORITY", "4")
+	high, low := open(t, mobula.WithAddress(address)), open(t, mobula.WithAddress(address), mobula.WithPriority(0))
+	holder := demo.NewCalculatorRemote(high, mobula.GPU(1))
+	must(holder.AddRemote(high, 1).Get(high))
+	first, second := demo.SquareRemote(high, 2, mobula.GPU(1)), demo.SquareRemote(low, 2, mobula.GPU(1))
+	for poll := time.Tick(10 * time.Millisecond); !strings.Contains(must(mobula.Explain(low, second)), "is ahead with priority 4"); {
+		<-poll
+	}
+	if _, err := holder.AddRemote(high, 1, mobula.Priority(1)).Get(high); err == nil || !strings.Contains(err.Error(), "do not apply to a method") {
+		t.Errorf("the priority of a method gives %v", err)
+	}
+	check(mobula.Kill(holder))
+	must(first.Get(high))
+	must(second.Get(low))
+}

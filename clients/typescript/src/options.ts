@@ -5,6 +5,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { MobulaError } from "./errors.js";
 import { Isolation, Lifetime, type OptionsSchema } from "./gen/mobula/v1/task_pb.js";
 import type { PlacementGroup } from "./placement.js";
+import { checkPriority } from "./priority.js";
 
 /** The resources and placement of a task, an actor or a method call. */
 interface ResourceOptions {
@@ -16,6 +17,8 @@ interface ResourceOptions {
   readonly memory?: number;
   /** Custom resources. */
   readonly resources?: Readonly<Record<string, number>>;
+  /** The order among the waiting work of the same job, from −9 to 9; 0 by default. Higher starts first. */
+  readonly priority?: number;
   /** Whether it runs in its own process. */
   readonly isolated?: boolean;
   /** Labels for people and queries. */
@@ -95,6 +98,7 @@ const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "numGpus",
   "memory",
   "resources",
+  "priority",
   "isolated",
   "labels",
   "timeoutMs",
@@ -127,6 +131,7 @@ export const UNITS = 10_000;
 /** Translates options into those of the protocol. */
 export function encode(given: TaskOptions & ActorOptions & MethodOptions): MessageInitShape<typeof OptionsSchema> {
   refuseUnknown(given, NAMES);
+  checkPriority("the option priority", given.priority ?? 0);
   checkLabelSelector(given.labelSelector ?? {});
   const {
     numCpus,

@@ -9,6 +9,7 @@ import { reportMetrics } from "./metrics-report.js";
 import { names } from "./modules.js";
 import { BUILD, checkVersion, chooseAddress, isRemote, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
 import { invalid } from "./options.js";
+import { jobPriority, noPriorities } from "./priority.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
 import { getValue, heldBy, packFor, Ref } from "./refs.js";
 import { joinRelay, reachCluster } from "./relay.js";
@@ -37,6 +38,8 @@ export interface InitOptions extends NodeSettings, DashboardOptions {
   readonly address?: string;
   /** The namespace of named actors. By default the job gets a namespace of its own. */
   readonly namespace?: string;
+  /** The job's priority, from −9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY, or else 0. */
+  readonly priority?: number;
   /** Variables of the workers' environment. */
   readonly workerEnv?: Readonly<Record<string, string>>;
   /** Whether this program prints worker output; true by default. */
@@ -99,7 +102,8 @@ function clusterOf({ welcome: { namespace, nodeId, nodePid, address }, relay }: 
   return dashboardUrl ? { ...cluster, dashboardUrl } : cluster;
 }
 
-async function connect({ address: option, namespace = "", workerEnv = {}, logs = true, project, ...settings }: InitOptions) {
+async function connect({ address: option, namespace = "", workerEnv = {}, logs = true, project, priority: given, ...settings }: InitOptions) {
+  const priority = jobPriority(given);
   const { connection, files, projectEnv } = await reachNode(option, project, settings);
   const { relay, owned } = connection;
   const directory = files?.directory ?? process.cwd();
@@ -113,6 +117,7 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
     languageVersion: process.version,
     program: process.argv[1] ?? "node",
     namespace,
+    priority,
     workingDir: directory,
     workerArgs: relay ? remoteWorkerArgs(directory) : workerArgs(files?.directory),
     workerEnv: { ...(relay ? {} : environment(owned)), ...submissionVariables(), ...workerEnv, ...projectEnv },
@@ -123,6 +128,10 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
     resultCreditBytes: BigInt(RESULT_WINDOW),
   };
   const opened = await Session.open(connection, hello, { notice: printer() });
+  if (priority !== 0 && !opened.welcome.priorities) {
+    await opened.close();
+    throw noPriorities();
+  }
   await openTracing({ node: opened.welcome.nodeId, job: opened.welcome.jobId, worker: undefined });
   reportMetrics(opened.welcome.address);
   if (!owned && !relay) reportToSubmission(opened.welcome.jobId);

@@ -33,6 +33,7 @@ import { TemplateSchema } from "./gen/mobula/v1/task_pb.js";
 import { ErrorValueSchema, ValueFormat } from "./gen/mobula/v1/value_pb.js";
 import type { Connection } from "./node.js";
 import { Overflow } from "./overflow.js";
+import { noPriorities } from "./priority.js";
 import type { Relay } from "./relay.js";
 import { encodeError, fromErrorValue } from "./remote-error.js";
 import { SharedMemory } from "./shared-memory.js";
@@ -293,6 +294,7 @@ export class Session {
     let number = this.#templates.get(template);
     if (number === this.#latest) return number;
     if (number === undefined) {
+      if (template.options?.priority && !this.welcome.priorities) throw noPriorities();
       const [oldest] = this.#templates;
       if (this.#templates.size >= TEMPLATES && oldest) {
         this.#templates.delete(oldest[0]);

@@ -1,18 +1,20 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, realpathSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
+import { jobPriority } from "../src/priority.js";
 import { installPackage, testNode } from "./cluster.js";
+import { eventually } from "./framework.js";
 import * as remote from "./remote.js";
 
 let cluster: mobula.Cluster;
 const directory = realpathSync(mkdtempSync(join(tmpdir(), "mobula-test-")));
 
 before(async () => {
-  cluster = await testNode();
+  cluster = await testNode({ priority: -3 });
 });
 after(async () => {
   await mobula.shutdown();
@@ -26,6 +28,25 @@ test("a task has the directory and the variables that it asks for", async () => 
   if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula")); // Workers import the package from where they start.
   const elsewhere = surroundings.options({ workingDir: directory, env: { COLOUR: "red" } });
   assert.deepEqual(await mobula.get(elsewhere.remote()), [directory, "red"]);
+});
+
+test("a task with a higher priority starts first", async () => {
+  const gate = remote.wait.options({ numCpus: 2 }).remote(join(directory, "gate"));
+  await eventually("the first task", () => existsSync(join(directory, "gate")));
+  const endless = remote.wait.options({ numCpus: 2 }).remote(join(directory, "endless"));
+  const urgent = remote.square.options({ numCpus: 2, priority: 5 }).remote(3);
+  mobula.cancel(gate, { force: true });
+  assert.equal(await mobula.get(urgent, { timeoutMs: 60_000 }), 9);
+  mobula.cancel(endless, { force: true });
+});
+
+test("a priority is an integer from -9 to 9, and a job's default is MOBULA_PRIORITY", (t) => {
+  for (const priority of [10, -10, 0.5]) assert.throws(() => remote.square.options({ priority }), { code: "INVALID_ARGUMENT" });
+  t.after(() => Reflect.deleteProperty(process.env, "MOBULA_PRIORITY"));
+  process.env.MOBULA_PRIORITY = "-4";
+  assert.deepEqual([jobPriority(undefined), jobPriority(0)], [-4, 0]);
+  process.env.MOBULA_PRIORITY = "urgent";
+  assert.throws(() => jobPriority(undefined), /MOBULA_PRIORITY must be/);
 });
 
 test("work goes to the node that it names", async () => {

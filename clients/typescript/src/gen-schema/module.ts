@@ -27,6 +27,7 @@ const optionNames: Readonly<Record<string, string>> = {
   numCpus: "cpu",
   numGpus: "gpu",
   memory: "memory",
+  priority: "priority",
   maxRetries: "max_retries",
   maxRestarts: "max_restarts",
   maxTaskRetries: "max_task_retries",

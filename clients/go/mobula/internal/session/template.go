@@ -1,10 +1,14 @@
 package session
 
 import (
+	"errors"
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
+
+// ErrNoPriorities refuses a priority that the node would ignore.
+var ErrNoPriorities = errors.New("the node has an earlier version, which has no priorities: upgrade it")
 
 // TemplateSource makes a template the first time that a session needs it. Its Key identifies it within the process.
 type TemplateSource interface {
@@ -51,6 +55,9 @@ func (s *Session) templateLocked(src TemplateSource) (uint32, error) {
 		return n, nil
 	}
 	m := src.Template()
+	if m.GetOptions().GetPriority() != 0 && !s.Welcome().GetPriorities() {
+		return 0, ErrNoPriorities
+	}
 	number, used := t.take()
 	if used {
 		if err := s.sendLocked(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: number}); err != nil {

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from mobula._calls.priority import bad_priority, check_node_applies
 from mobula._calls.strategies import NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupBase, PlacementGroupSchedulingStrategy
 from mobula._session.process import Capture, process
 
@@ -177,6 +178,7 @@ _COMMON = {
     "placement_group": Option(None, _placement_group_types, "default"),
     "placement_group_bundle_index": Option(int, default=-1),
     "placement_group_capture_child_tasks": Option((bool, _NONE)),
+    "priority": Option((int, _NONE), bad_priority),
     "resources": Option((dict, _NONE), _bad_resources),
     "runtime_env": Option((dict, _NONE), lambda x: _bad_runtime_env(x)),
     "scheduling_strategy": Option(None, _strategy_types),
@@ -345,6 +347,9 @@ def fill_common(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
             out.label_selector[label] = selector
         elif quantity:
             out.resources[name] = units(quantity)
+    if options.get("priority"):
+        check_node_applies(options["priority"])
+        out.priority = options["priority"]
     if options.get("accelerator_type"):
         out.accelerator_type = options["accelerator_type"]
     for label, selector in (options.get("label_selector") or {}).items():

@@ -280,6 +280,7 @@ class Options(TypedDict, total=False):
     name: str | None
     num_cpus: float | None
     num_gpus: float | None
+    priority: int | None
     object_store_memory: int | None
     placement_group: PlacementGroup | str | None
     placement_group_bundle_index: int

@@ -75,6 +75,7 @@ def init(
     ignore_reinit_error: bool = False,
     log_to_driver: bool | None = None,
     namespace: str | None = None,
+    priority: int | None = None,
     runtime_env: Mapping[str, Any] | None = None,
     object_spilling_directory: str | None = None,
     include_dashboard: bool | None = None,
@@ -103,6 +104,8 @@ def init(
         ignore_reinit_error: whether a second call returns instead of raising.
         log_to_driver: whether this process prints worker output. The default is True.
         namespace: the namespace of named actors. The default is a new namespace.
+        priority: the job's priority, from -9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY,
+            or else 0.
         runtime_env: the runtime environment of this program's workers.
         object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
         include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in. By default, the node serves it
@@ -181,7 +184,7 @@ def init(
         config = getattr(options.get("job_config"), "runtime_env", None)
         hook = options.get("_tracing_startup_hook")
         logging_config = options.get("logging_config") or getattr(options.get("job_config"), "py_logging_config", None)
-        context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
+        context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config, priority)
         if wants_dashboard and remote.is_remote(address):
             dashboard.announce_remote(context.dashboard_url)
         elif wants_dashboard:
@@ -252,8 +255,10 @@ def _open(
     runtime_env: Mapping[str, Any] | None,
     tracing_hook: str | None,
     logging_config: Any,
+    priority: int | None,
 ) -> Context:
     """Opens the session. ``directory`` is that of a running node, a remote address, or None for a new node."""
+    from mobula._calls.priority import check_node_applies, job_priority
     from mobula._program import remote, submission
     from mobula._program.hello import check_environment, make_hello, make_remote_hello
     from mobula._program.logs import Printer
@@ -263,6 +268,7 @@ def _open(
     environment = check_environment(submission.merge_environment(runtime_env))
     gateway = directory if remote.is_remote(directory) else None
     hello = make_remote_hello(namespace, logs) if gateway else make_hello(namespace, logs, whole_environment=directory is None)
+    hello.priority = job_priority(priority)
     if gateway:
         hello.worker_env["MOBULA_REMOTE_DRIVER"] = "1"
     if tracing_hook:
@@ -289,6 +295,7 @@ def _open(
         raise ConnectionError(f"{gateway or 'the node'} refused the session: {e}") from e
     process.session, process.node, process.printer = s, node, printer
     try:
+        check_node_applies(hello.priority)
         if node is None:
             submission.report_job(s.job_id)
         _after_open(s, directory, environment)

@@ -22,7 +22,7 @@ from mobula._values.errors import class_name
 
 _OPTIONS = {
     "num_cpus": "cpu", "num_gpus": "gpu", "memory": "memory", "max_retries": "max_retries", "max_restarts": "max_restarts",
-    "max_task_retries": "max_task_retries", "max_pending_calls": "max_pending_calls", "max_concurrency": "max_concurrency",
+    "max_task_retries": "max_task_retries", "max_pending_calls": "max_pending_calls", "max_concurrency": "max_concurrency", "priority": "priority",
     "_generator_backpressure_num_objects": "backpressure",
 }  # fmt: skip
 """Options by what they are called in schemas."""

@@ -106,7 +106,7 @@ class Session(Connection):
         self.job_id, self.node_id = welcome.job_id, welcome.node_id
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
         self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
-        self.bundle_selectors, self.submit_names = welcome.bundle_selectors, welcome.submit_names
+        self.bundle_selectors, self.submit_names, self.priorities = welcome.bundle_selectors, welcome.submit_names, welcome.priorities
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)
