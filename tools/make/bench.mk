@@ -61,6 +61,11 @@ bench-scaling: python ## Measure how well tasks spread over 2, 8 and 32 nodes, b
 	@echo "==> tests/bench/scaling.py"
 	@.venv/bin/python tests/bench/scaling.py $(BENCH_FLAGS)
 
+.PHONY: bench-sharing
+bench-sharing: python ## Measure the shares of three jobs on four nodes, and the wait of a late job, on Mobula and on Ray.
+	@echo "==> tests/bench/sharing.py"
+	@.venv/bin/python tests/bench/sharing.py $(BENCH_FLAGS)
+
 .PHONY: bench-simulation
 bench-simulation: ## Measure the CPU time per task, and Evolution Strategies, on a thousand nodes with simulated workers.
 	@echo "==> tests/bench/simulation"
