@@ -108,9 +108,6 @@ describe("the dashboard", () => {
           event("OUT_OF_MEMORY", "an earlier one"),
           event("SPILLING", "node spilled 1.0 MiB to disk"),
           event("NODE_RESTARTED", "node started again after it was killed or crashed"),
-          event("DISK_FULL", "node has a full disk: /data has 0 B free."),
-          event("OPEN_FILES", "node is at or near its limit of 64 open files."),
-          event("PEER_UNREACHABLE", "node cannot reach node cd on b at 10.0.0.2:6380."),
         ],
       },
       GetProgress: { jobs: [{ jobId, failures: [old, old, old], failuresOmitted: "2", lastFailedUnixNs: unixNs }] },
@@ -124,13 +121,17 @@ describe("the dashboard", () => {
       "Node abababab has killed 2 workers, the latest of failing.py, because its machine was short of memory.",
       "Node abababab spilled 1.0 MiB to disk. See what holds memory.",
       "Node abababab started again after it was killed or crashed.",
-      "Node abababab has a full disk: /data has 0 B free.",
-      "Node abababab is at or near its limit of 64 open files.",
-      "Node abababab cannot reach node cd on b at 10.0.0.2:6380.",
       "In failing.py, 2 more tasks have failed. Only its 3 largest groups of failures are listed here.",
     ]) {
       await own.sees(sentence, own.card("Problems"));
     }
+    const events = [
+      event("DISK_FULL", "node has a full disk: /data has 0 B free."),
+      event("OPEN_FILES", "node is at or near its limit of 64 open files."),
+      event("PEER_UNREACHABLE", "node cannot reach node cd on b at 10.0.0.2:6380."),
+    ];
+    await own.page.route("**/api/rpc/ListEvents", (route) => route.fulfill({ json: { events } }));
+    for (const { message } of events) await own.sees(message.replace("node", "Node abababab"), own.card("Problems"));
     const peerId = Buffer.from("cd".repeat(16), "hex").toString("base64");
     const nodes = [
       { record: { ref: { nodeId }, status: "NODE_STATUS_ALIVE" }, problems: [{ peerId, message: "cannot reach node cd." }] },
