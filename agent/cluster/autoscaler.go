@@ -21,13 +21,15 @@ import (
 const (
 	// requestKey is the key of the request for resources, and requestVersion the version of its stored form.
 	requestKey, requestVersion = "request", 1
+	// groupsKey is the key of the node groups, and groupsVersion the version of their stored form.
+	groupsKey, groupsVersion = "groups", 1
 	// requestBundlesMax limits the different bundles of a request, and requestCountMax the count of each.
 	requestBundlesMax, requestCountMax = 1000, 1 << 31
 	// reportBytesMax limits the autoscaler's status.
 	reportBytesMax = 256 << 10
 )
 
-// autoscalerKeys implements clusterv1.AutoscalerServiceServer with two keys of the control plane.
+// autoscalerKeys implements clusterv1.AutoscalerServiceServer with keys of the control plane.
 type autoscalerKeys struct {
 	clusterv1.UnimplementedAutoscalerServiceServer
 	cluster *cluster
@@ -35,6 +37,7 @@ type autoscalerKeys struct {
 	client []byte
 	// sequence has the number of the last command. A writer takes it out, so that one command is under way at a time.
 	sequence chan uint64
+	leases   demandLeases
 }
 
 func newAutoscalerKeys(c *cluster) *autoscalerKeys {
@@ -68,6 +71,14 @@ func (k *autoscalerKeys) ReportAutoscaler(ctx context.Context, r *clusterv1.Repo
 	if put.Value, err = proto.Marshal(s); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	groups, err := protojson.Marshal(&clusterv1.NodeGroups{Version: groupsVersion, UpdatedUnixNs: s.GetUpdatedUnixNs(), Groups: r.GetGroups()})
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	// The groups come first, so that a program finds them as soon as the status says that the autoscaler runs.
+	if err := k.put(ctx, &mobulav1.PutKey{Namespace: keyspace.Autoscaler, Key: groupsKey, Value: groups}); err != nil {
+		return nil, err
+	}
 	return new(clusterv1.ReportAutoscalerResponse), k.put(ctx, put)
 }
 
@@ -95,15 +106,19 @@ func (k *autoscalerKeys) GetResourceRequest(ctx context.Context, _ *clusterv1.Ge
 	if err != nil {
 		return nil, err
 	}
+	demands, err := k.statedDemands(ctx)
+	if err != nil {
+		return nil, err
+	}
 	key := got.GetRecords()[0].GetKey()
 	if key == nil {
-		return new(clusterv1.GetResourceRequestResponse), nil
+		return &clusterv1.GetResourceRequestResponse{Demands: demands}, nil
 	}
 	request, err := decodeRequest(key.GetValue())
 	if err != nil {
 		return nil, status.Errorf(codes.DataLoss, "the request for resources cannot be read, so it must be made again: %v", err)
 	}
-	return &clusterv1.GetResourceRequestResponse{Request: request}, nil
+	return &clusterv1.GetResourceRequestResponse{Request: request, Demands: demands}, nil
 }
 
 // decodeRequest reads a stored request. Any client may have written it.
@@ -137,6 +152,11 @@ func checkRequest(r *clusterv1.ResourceRequest) error {
 
 // put writes a key. It fails with ABORTED if the condition does not hold.
 func (k *autoscalerKeys) put(ctx context.Context, put *mobulav1.PutKey) error {
+	return k.apply(ctx, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: put}})
+}
+
+// apply numbers a command, and applies it.
+func (k *autoscalerKeys) apply(ctx context.Context, command *mobulav1.Command) error {
 	var last uint64
 	select {
 	case last = <-k.sequence:
@@ -144,7 +164,8 @@ func (k *autoscalerKeys) put(ctx context.Context, put *mobulav1.PutKey) error {
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	b := &mobulav1.Batch{ClientId: k.client, Acked: last, Commands: []*mobulav1.Command{{Sequence: last + 1, Kind: &mobulav1.Command_PutKey{PutKey: put}}}}
+	command.Sequence = last + 1
+	b := &mobulav1.Batch{ClientId: k.client, Acked: last, Commands: []*mobulav1.Command{command}}
 	got, err := k.cluster.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
 	if err != nil {
 		return err

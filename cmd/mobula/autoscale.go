@@ -33,9 +33,9 @@ sbatch. "mobula status" shows what the autoscaler is doing and why.
 
 // autoscaleOptions are the flags of autoscale.
 type autoscaleOptions struct {
-	target        target
-	config        string
-	check, remove bool
+	target               target
+	config               string
+	check, remove, adopt bool
 }
 
 func newAutoscale() *cobra.Command {
@@ -47,6 +47,7 @@ func newAutoscale() *cobra.Command {
 	cmd.Flags().StringVar(&o.config, "config", "", "YAML `file` with the provider and the node groups")
 	cmd.Flags().BoolVar(&o.check, "check", false, "only validate the file")
 	cmd.Flags().BoolVar(&o.remove, "remove-nodes", false, "drain and terminate all of the autoscaler's nodes, and then exit")
+	cmd.Flags().BoolVar(&o.adopt, "adopt-state", false, "use the state directory of a lost cluster; its instances are terminated without a drain")
 	cmd.AddCommand(newAutoscaleRequest())
 	return cmd
 }
@@ -77,7 +78,9 @@ func (o *autoscaleOptions) run(cmd *cobra.Command, _ []string) error {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	defer agent.OnSignal(func(os.Signal) { cancel() })()
-	err = autoscaler.Run(ctx, autoscaler.Config{Dial: dial, Provider: provider, RemoveNodes: o.remove, Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))})
+	err = autoscaler.Run(ctx, autoscaler.Config{
+		Dial: dial, Provider: provider, RemoveNodes: o.remove, AdoptState: o.adopt, Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
+	})
 	if err == nil && o.remove && ctx.Err() != nil {
 		err = errors.New("the command was stopped, so some nodes may be left")
 	}

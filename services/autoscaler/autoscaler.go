@@ -7,6 +7,7 @@ package autoscaler
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -20,7 +21,7 @@ import (
 )
 
 const (
-	// parallelMax limits the concurrent launches, and the concurrent removals.
+	// parallelMax limits the concurrent drains, and the concurrent launches and terminations of each group.
 	parallelMax = 8
 	// retryMax is the longest pause after a round that failed.
 	retryMax = 15 * time.Second
@@ -31,7 +32,7 @@ const (
 )
 
 // Provider creates and destroys instances. Its calls must have time limits. Terminate is called concurrently for different instances, and
-// no other calls overlap.
+// Launch for different groups. List overlaps with them only if the Description allows that.
 type Provider interface {
 	// Describe returns the facts that do not change.
 	Describe() Description
@@ -49,6 +50,14 @@ type Description struct {
 	Kind, ID string
 	// Interval is the pause between two rounds.
 	Interval time.Duration
+	// Background says that the rounds may continue during Launch and Terminate.
+	Background bool
+}
+
+// clusterBinder is a Provider whose record of instances could be that of another cluster.
+type clusterBinder interface {
+	// bind assigns the instances to a cluster. Unless force is set, it fails with errOtherCluster if some may be running in another.
+	bind(cluster string, o decision.Observation, force bool) error
 }
 
 // Inventory is what a Provider offers and has.
@@ -69,6 +78,8 @@ type Config struct {
 	Provider Provider
 	// RemoveNodes makes Run drain and terminate all instances, and then return.
 	RemoveNodes bool
+	// AdoptState makes Run accept a state directory that has the instances of another cluster.
+	AdoptState bool
 	// Logger gets each action, and each problem when it appears.
 	Logger *slog.Logger
 }
@@ -79,17 +90,24 @@ type scaler struct {
 	cluster *link
 	board   *board
 	started time.Time
+	bound   bool // an observation has shown that the instances belong to the cluster
 
-	mu      sync.Mutex // guards planner, because removals run concurrently
+	mu      sync.Mutex // guards the fields below while drains run concurrently
+	calls   *calls
 	planner *decision.Planner
 }
 
 // Run scales a cluster until ctx is done, and then returns nil. The nodes keep running, and the next Run takes them over. It waits for a
-// cluster or a provider that does not answer. It fails if the cluster has another autoscaler, or cannot have one.
+// cluster or a provider that does not answer. It fails if the cluster has another autoscaler, or cannot have one, or if the instances
+// belong to another cluster.
 func Run(ctx context.Context, cfg Config) error {
 	s := &scaler{cfg: cfg, cluster: &link{dial: cfg.Dial}, board: newBoard(cfg), started: time.Now(), planner: decision.NewPlanner()}
 	defer s.cluster.close()
 	defer s.board.close()
+	s.calls = newCalls(cfg.Provider, s.board)
+	if inventory, err := cfg.Provider.List(ctx); err == nil && !cfg.RemoveNodes { // The first round reports a failure.
+		s.board.declare(inventory.Groups)
+	}
 	if err := s.board.claim(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -101,36 +119,53 @@ func Run(ctx context.Context, cfg Config) error {
 		defer stop()
 		return s.board.keepReporting(rounds)
 	})
-	s.loop(rounds)
+	err := s.loop(rounds)
 	stop()
-	return reporting.Wait()
+	s.calls.running.Wait()
+	if reportErr := reporting.Wait(); reportErr != nil {
+		return reportErr
+	}
+	return err
 }
 
 // loop runs rounds until ctx is done, or until no instance is left to remove.
-func (s *scaler) loop(ctx context.Context) {
+func (s *scaler) loop(ctx context.Context) error {
 	interval := s.cfg.Provider.Describe().Interval
 	for retry := backoff.New(interval, retryMax); ctx.Err() == nil; {
 		began := time.Now()
+		s.calls.collect(s.now(), s.planner)
 		o, problems, err := s.observe(ctx)
 		pause := max(interval, restFactor*time.Since(began))
 		switch {
 		case ctx.Err() != nil:
+		case errors.Is(err, errOtherCluster) && !s.bound:
+			return err
 		case err != nil:
 			s.board.showFailure(err)
 			pause = retry.Next()
 		default:
 			retry.Reset()
 			d := s.decide(o)
-			if s.board.show(o, d, problems); s.cfg.RemoveNodes && len(o.Instances) == 0 {
-				return
+			if s.board.show(o, d, append(problems, s.calls.problems(o.Instances)...)); s.cfg.RemoveNodes && len(o.Instances) == 0 {
+				return nil
 			}
 			s.remove(ctx, d)
-			s.launch(ctx, d)
+			s.awaitCalls()
+			s.calls.launch(ctx, d, o.StartingMax)
+			s.awaitCalls()
 		}
 		select {
 		case <-time.After(min(pause, retryMax)):
 		case <-ctx.Done():
 		}
+	}
+	return nil
+}
+
+// awaitCalls waits for the calls of a provider that cannot run them in the background.
+func (s *scaler) awaitCalls() {
+	if !s.cfg.Provider.Describe().Background {
+		s.calls.running.Wait()
 	}
 }
 
@@ -142,13 +177,18 @@ func (s *scaler) observe(ctx context.Context) (decision.Observation, []string, e
 	if err != nil {
 		return decision.Observation{}, nil, fmt.Errorf("list the instances: %w", err)
 	}
-	o, problems, err := s.cluster.observe(ctx)
+	binder, binds := s.cfg.Provider.(clusterBinder)
+	o, cluster, problems, err := s.cluster.observe(ctx, binds)
 	o.Now, o.Instances, o.StartingMax = s.now(), inventory.Instances, inventory.StartingMax
 	for _, g := range inventory.Groups {
 		if s.cfg.RemoveNodes {
 			g.Min, g.Max = 0, 0
 		}
 		o.Groups = append(o.Groups, g)
+	}
+	if err == nil && binds {
+		err = binder.bind(cluster, o, s.cfg.AdoptState && !s.bound)
+		s.bound = s.bound || err == nil
 	}
 	return o, append(problems, inventory.Problems...), err
 }
@@ -166,16 +206,6 @@ func (s *scaler) decide(o decision.Observation) decision.Decision {
 	return d
 }
 
-func (s *scaler) launch(ctx context.Context, d decision.Decision) {
-	for _, l := range d.Launch {
-		s.board.record("launching %s in group %s, because %s", plural(l.Count, "node"), l.Group, l.Reason)
-		if err := s.cfg.Provider.Launch(ctx, l.Group, l.Count); err != nil && ctx.Err() == nil {
-			s.planner.LaunchFailed(s.now(), l.Group, err.Error())
-			s.board.record("a launch in group %s has failed: %v", l.Group, err)
-		}
-	}
-}
-
 // remove drains and terminates what a decision lists.
 func (s *scaler) remove(ctx context.Context, d decision.Decision) {
 	var removals errgroup.Group
@@ -189,10 +219,7 @@ func (s *scaler) remove(ctx context.Context, d decision.Decision) {
 		})
 	}
 	for _, r := range d.Terminate {
-		removals.Go(func() error {
-			s.terminate(ctx, r)
-			return nil
-		})
+		s.terminate(ctx, r)
 	}
 	_ = removals.Wait() // Each removal reports its own failure.
 }
@@ -233,16 +260,9 @@ func (s *scaler) awaitExit(ctx context.Context, r decision.Removal, held []strin
 }
 
 func (s *scaler) terminate(ctx context.Context, r decision.Removal) {
-	if err := s.cfg.Provider.Terminate(ctx, r.Instance); err != nil {
-		if ctx.Err() == nil {
-			s.board.record("cannot terminate %s, and will try again: %v", r.Instance.Name, err)
-		}
-		return
-	}
-	s.board.record("terminated %s, because %s", r.Instance.Name, r.Reason)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.planner.Terminated(r.Instance.Name)
+	s.calls.terminate(ctx, r)
 }
 
 // launchEach calls launch count times, and stops at the first failure. The first call is alone, so a provider that fails is asked once.

@@ -155,3 +155,38 @@ func TestAnAutoscalerStopsWhenAnotherHasTakenOver(t *testing.T) {
 		}
 	})
 }
+
+// hangingProvider also has the group "a", which needs a node and whose launches never finish.
+type hangingProvider struct{ *fakeProvider }
+
+func (p hangingProvider) Describe() Description {
+	return Description{Kind: "fake", ID: "fake", Interval: time.Second, Background: true}
+}
+
+func (p hangingProvider) List(ctx context.Context) (Inventory, error) {
+	inventory, err := p.fakeProvider.List(ctx)
+	inventory.Groups, inventory.StartingMax = append(inventory.Groups, decision.Group{Name: "a", Min: 1, Max: 1}), 3
+	return inventory, err
+}
+
+func (p hangingProvider) Launch(ctx context.Context, group string, count int) error {
+	if group == "a" {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return p.fakeProvider.Launch(ctx, group, count)
+}
+
+func TestALaunchThatHangsDelaysNoOtherGroup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &fakeProvider{fakeCluster: new(fakeCluster)}
+		go func() {
+			_ = Run(t.Context(), Config{Dial: p.dial, Provider: hangingProvider{p}, Logger: slog.New(slog.DiscardHandler)})
+		}()
+		p.after(t, func() {}, time.Minute, 0, "problem a launch in group a has taken more than 10s")
+		p.after(t, func() { p.demands = tasks(5) }, 3*time.Second, 2, "launching 2 nodes in group g") // The third that may start is in group a.
+		p.after(t, func() { p.demands, p.failure = nil, errors.New("denied") }, 2*time.Minute, 2, "problem i0 cannot be terminated: denied")
+		p.after(t, func() { p.failure = nil }, 10*time.Minute, 0, "")
+	})
+}

@@ -45,7 +45,8 @@ type board struct {
 
 	mu     sync.Mutex // guards the fields below
 	status *mobulav1.AutoscalerStatus
-	held   map[string]string // what each draining instance still holds
+	groups []*clusterv1.NodeGroup // replaced as a whole
+	held   map[string]string      // what each draining instance still holds
 }
 
 func newBoard(cfg Config) *board {
@@ -117,8 +118,14 @@ func isFinal(err error) bool {
 }
 
 func (b *board) report(ctx context.Context, s *mobulav1.AutoscalerStatus) error {
+	request := &clusterv1.ReportAutoscalerRequest{Status: s}
+	if IsRunning(s) {
+		b.mu.Lock()
+		request.Groups = b.groups
+		b.mu.Unlock()
+	}
 	err := b.cluster.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		_, err := clusterv1.NewAutoscalerServiceClient(conn).ReportAutoscaler(ctx, &clusterv1.ReportAutoscalerRequest{Status: s})
+		_, err := clusterv1.NewAutoscalerServiceClient(conn).ReportAutoscaler(ctx, request)
 		return err
 	})
 	if err != nil {
@@ -161,14 +168,31 @@ func (b *board) showFailure(err error) {
 	b.setProblems([]string{"nothing is scaled at present: " + err.Error()})
 }
 
+// declare sets the groups that are reported before the first decision.
+func (b *board) declare(groups []decision.Group) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, g := range groups[:min(len(groups), groupsShown)] {
+		b.groups = append(b.groups, nodeGroupOf(g, ""))
+	}
+}
+
+func nodeGroupOf(g decision.Group, failure string) *clusterv1.NodeGroup {
+	return &clusterv1.NodeGroup{
+		Name: g.Name, Resources: g.Resources, Labels: g.Labels, Min: uint32(g.Min), Max: uint32(g.Max), Failure: shorten(failure, textMax),
+	}
+}
+
 // show shows a decision.
 func (b *board) show(o decision.Observation, d decision.Decision, problems []string) {
 	var groups []*mobulav1.NodeGroupStatus
+	var offered []*clusterv1.NodeGroup
 	for _, g := range d.Groups[:min(len(d.Groups), groupsShown)] {
 		groups = append(groups, &mobulav1.NodeGroupStatus{
 			Name: shorten(g.Name, textMax), Min: uint32(g.Min), Max: uint32(g.Max), Resources: shorten(g.Resources.String(), textMax),
 			Running: uint32(g.Running), Idle: uint32(g.Idle), Starting: uint32(g.Starting), Leaving: uint32(g.Leaving),
 		})
+		offered = append(offered, nodeGroupOf(g.Group, g.Failure))
 		if g.Failure != "" {
 			problems = append(problems, fmt.Sprintf("launches in group %s are paused: %s", g.Name, g.Failure))
 		}
@@ -181,7 +205,7 @@ func (b *board) show(o decision.Observation, d decision.Decision, problems []str
 			problems = append(problems, fmt.Sprintf("%s is draining, and still has %s", r.Instance.Name, what))
 		}
 	}
-	b.status.Groups, b.status.Demands, b.held = groups, outlooksOf(o, d), held
+	b.status.Groups, b.status.Demands, b.held, b.groups = groups, outlooksOf(o, d), held, offered
 	b.mu.Unlock()
 	b.setProblems(problems)
 }

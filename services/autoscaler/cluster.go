@@ -95,9 +95,16 @@ func (l *link) close() {
 // observe returns the cluster's part of an observation, and the problems that do not prevent a decision.
 //
 // It reads the nodes before the demand. Work that starts in between is then missing from both. In the other order it would count twice, and
-// cause a launch.
-func (l *link) observe(ctx context.Context) (o decision.Observation, problems []string, err error) {
+// cause a launch. With identify, it also returns the id of the cluster, which a holder of the shared secret may not read.
+func (l *link) observe(ctx context.Context, identify bool) (o decision.Observation, cluster string, problems []string, err error) {
 	err = l.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		if identify {
+			node, err := mobulav1.NewNodeServiceClient(conn).GetStatus(ctx, new(mobulav1.GetStatusRequest))
+			if err != nil {
+				return fmt.Errorf("identify the cluster: %w", err)
+			}
+			cluster = hex.EncodeToString(node.GetClusterId())
+		}
 		if o.Nodes, err = liveNodes(ctx, conn); err != nil {
 			return fmt.Errorf("list the nodes: %w", err)
 		}
@@ -112,6 +119,7 @@ func (l *link) observe(ctx context.Context) (o decision.Observation, problems []
 		} else if err != nil {
 			return fmt.Errorf("read the request for resources: %w", err)
 		}
+		o.Demands = append(o.Demands, demandsOf(request.GetDemands(), waiting.GetUnixNs())...)
 		for _, b := range request.GetRequest().GetBundles() {
 			o.Requests = append(o.Requests, decision.Demand{Count: countOf(b), Resources: b.GetResources(), Selector: b.GetLabelSelector()})
 		}
@@ -120,7 +128,7 @@ func (l *link) observe(ctx context.Context) (o decision.Observation, problems []
 	if err != nil {
 		l.close()
 	}
-	return o, problems, err
+	return o, cluster, problems, err
 }
 
 func liveNodes(ctx context.Context, conn grpc.ClientConnInterface) (nodes []decision.Node, err error) {

@@ -44,10 +44,13 @@ var (
 type commandProvider struct {
 	*launcher
 
-	triedAt     time.Time       // when the list command last ran
-	listedAt    time.Time       // when it last began and succeeded
-	listed      map[string]bool // the words that it then printed
-	listFailure error
+	listing listing
+}
+
+// Close stops the list command, and releases the state directory.
+func (p *commandProvider) Close() error {
+	p.listing.stop()
+	return p.ledger.Close()
 }
 
 // checkCommand validates the command under a key. It may have some placeholders, and must have the first of them.
@@ -97,27 +100,20 @@ func (p *commandProvider) Describe() Description { return p.describe(commandInte
 
 // List implements Provider. If the list command fails, the instances count as present.
 func (p *commandProvider) List(ctx context.Context) (Inventory, error) {
-	if p.file.List != nil && time.Since(p.triedAt) >= listPause && len(p.ledger.entries()) > 0 {
-		p.triedAt = time.Now()
-		var output string
-		if output, p.listFailure = p.run(ctx, p.file.List); p.listFailure == nil {
-			p.listedAt, p.listed = p.triedAt, make(map[string]bool)
-			for word := range strings.FieldsSeq(output) {
-				p.listed[word] = true
-			}
-		}
+	if p.file.List != nil && len(p.ledger.entries()) > 0 {
+		p.listing.refresh(ctx, func(ctx context.Context) (string, error) { return p.run(ctx, p.file.List) })
 	}
 	inventory := p.inventory(func(e entry) string {
-		if p.isAbsent(e) {
+		if p.listing.isAbsent(e) {
 			return "the list command no longer prints it"
 		}
 		return ""
 	})
-	if p.listFailure != nil && len(inventory.Instances) > 0 {
-		inventory.Problems = []string{"the list command has failed: " + p.listFailure.Error()}
+	if len(inventory.Instances) > 0 {
+		inventory.Problems = p.listing.problems()
 	}
 	isNew := func(e entry) bool { return time.Since(e.Launched) < loopbackNotice }
-	if servers := p.tickets.current.servers; onLoopback(servers) && slices.ContainsFunc(p.ledger.entries(), isNew) {
+	if servers := p.tickets.last().servers; onLoopback(servers) && slices.ContainsFunc(p.ledger.entries(), isNew) {
 		inventory.Problems = append(inventory.Problems, "instances on other machines cannot join "+servers+": if you have such instances, give the server another --listen")
 	}
 	return inventory, nil
@@ -129,11 +125,6 @@ func onLoopback(addresses string) bool {
 		host, _, _ := net.SplitHostPort(address) // After an error, host is empty.
 		return host != "localhost" && !net.ParseIP(host).IsLoopback()
 	})
-}
-
-// isAbsent reports whether the list command has shown that an instance does not exist.
-func (p *commandProvider) isAbsent(e entry) bool {
-	return p.listedAt.After(e.Launched.Add(listLag)) && !p.listed[e.Name]
 }
 
 // Launch implements Provider.
@@ -153,7 +144,7 @@ func (p *commandProvider) Terminate(ctx context.Context, instance decision.Insta
 	if !known {
 		return nil
 	}
-	if _, err := p.run(ctx, expand(p.file.Terminate, map[string]string{"name": e.Name, "group": e.Group})); err != nil && !p.isAbsent(e) {
+	if _, err := p.run(ctx, expand(p.file.Terminate, map[string]string{"name": e.Name, "group": e.Group})); err != nil && !p.listing.isAbsent(e) {
 		return err
 	}
 	return p.ledger.replace(e.Name)

@@ -338,5 +338,6 @@ func (f *File) Open(dial Dial) (Provider, io.Closer, error) {
 	if f.Provider == localKind {
 		return &localProvider{launcher: base, children: make(map[string]*os.Process)}, l, nil
 	}
-	return &commandProvider{launcher: base}, l, nil
+	p := &commandProvider{launcher: base}
+	return p, p, nil
 }

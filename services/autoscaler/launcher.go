@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -36,6 +38,9 @@ const (
 // ErrNotAServer says that the autoscaler is connected to a node that cannot let others join.
 var ErrNotAServer = errors.New(`the node is not a server of a cluster: run the autoscaler beside "mobula up --listen" or "ray start --head"`)
 
+// errOtherCluster says that the instances of a state directory may be working in another cluster.
+var errOtherCluster = errors.New("give each cluster its own state_dir, or add --adopt-state if no other cluster needs these instances")
+
 // CheckServer returns ErrNotAServer unless a node can create the tokens that the providers of a File need.
 func CheckServer(ctx context.Context, conn grpc.ClientConnInterface) error {
 	_, err := clusterv1.NewAccessServiceClient(conn).ListTokens(ctx, new(clusterv1.ListTokensRequest))
@@ -51,45 +56,78 @@ type launcher struct {
 	ledger  *ledger
 	program string
 	tickets *tickets
+	// launching has the names of the instances whose launch is under way.
+	launching sync.Map
 }
 
 // ticket is what a node needs to join.
-type ticket struct{ servers, token string }
+type ticket struct {
+	servers, token string
+	id             string // of the token
+	renewAt        time.Time
+}
 
-// tickets creates join tokens.
+// tickets creates join tokens. It is safe for concurrent use.
 type tickets struct {
 	dial    Dial
-	current ticket
-	id      string // of the current token
-	renewAt time.Time
+	current atomic.Pointer[ticket]
+}
+
+// last returns the latest ticket, or the zero value.
+func (t *tickets) last() ticket {
+	if current := t.current.Load(); current != nil {
+		return *current
+	}
+	return ticket{}
 }
 
 // get returns a ticket that stays valid for a time. It reuses the last one while the cluster knows it, which a new cluster does not.
 func (t *tickets) get(ctx context.Context, valid time.Duration) (ticket, error) {
-	cluster := &link{dial: t.dial}
+	cluster, last := &link{dial: t.dial}, t.last()
 	defer cluster.close()
 	err := cluster.call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		access := clusterv1.NewAccessServiceClient(conn)
 		known, err := access.ListTokens(ctx, new(clusterv1.ListTokensRequest))
-		if err != nil || time.Now().Before(t.renewAt) && slices.ContainsFunc(known.GetTokens(), func(k *clusterv1.TokenInfo) bool { return k.GetId() == t.id }) {
+		if err != nil || time.Now().Before(last.renewAt) && slices.ContainsFunc(known.GetTokens(), func(k *clusterv1.TokenInfo) bool { return k.GetId() == last.id }) {
 			return err
 		}
 		r, err := access.CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(valid + ticketReuse)})
 		if err == nil {
-			t.current, t.id, t.renewAt = ticket{strings.Join(r.GetServers(), ","), r.GetToken()}, r.GetInfo().GetId(), time.Now().Add(ticketReuse)
+			last = ticket{strings.Join(r.GetServers(), ","), r.GetToken(), r.GetInfo().GetId(), time.Now().Add(ticketReuse)}
+			t.current.Store(&last)
 		}
 		return err
 	})
 	if err != nil {
 		return ticket{}, fmt.Errorf("create a join token: %w", err)
 	}
-	return t.current, nil
+	return last, nil
 }
 
 // describe returns the description of a provider of the file.
 func (l *launcher) describe(interval time.Duration) Description {
 	host, _ := os.Hostname() // Without it, the directory alone identifies the autoscaler.
-	return Description{Kind: l.file.Provider, ID: host + ":" + l.ledger.dir, Interval: interval}
+	return Description{Kind: l.file.Provider, ID: host + ":" + l.ledger.dir, Interval: interval, Background: true}
+}
+
+// bind implements clusterBinder. A ledger without a cluster belongs to the cluster in which one of its instances has a node.
+func (l *launcher) bind(cluster string, o decision.Observation, force bool) error {
+	recorded := l.ledger.cluster()
+	if recorded == cluster {
+		return nil
+	}
+	mayRun := func(in decision.Instance) bool { return in.Ended == "" }
+	hasJoined := func(in decision.Instance) bool {
+		return slices.ContainsFunc(o.Nodes, func(n decision.Node) bool { return n.Instance == in.Name })
+	}
+	switch {
+	case force || !slices.ContainsFunc(o.Instances, mayRun):
+	case recorded != "":
+		return fmt.Errorf("the state directory %s has instances of cluster %s, and this is cluster %s: %w", l.ledger.dir, recorded, cluster, errOtherCluster)
+	case !slices.ContainsFunc(o.Instances, hasJoined):
+		return fmt.Errorf("the state directory %s records no cluster, and none of its instances has joined this cluster: %w", l.ledger.dir, errOtherCluster)
+	}
+	return l.ledger.setCluster(cluster)
 }
 
 // inventory lists the ledger. ended says why an instance whose launch has succeeded can no longer run a node, or returns "".
@@ -100,7 +138,7 @@ func (l *launcher) inventory(ended func(entry) string) Inventory {
 	}
 	for _, e := range l.ledger.entries() {
 		instance := decision.Instance{Name: e.Name, Group: e.Group, Ended: e.Failure}
-		if instance.Ended == "" {
+		if _, launching := l.launching.Load(e.Name); instance.Ended == "" && !launching {
 			instance.Ended = ended(e)
 		}
 		inventory.Instances = append(inventory.Instances, instance)
@@ -123,6 +161,8 @@ func (l *launcher) launch(ctx context.Context, group string, count int, nodeDir 
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		l.launching.Store(e.Name, nil)
+		defer l.launching.Delete(e.Name)
 		if err := l.ledger.put(e); err != nil {
 			return err
 		}

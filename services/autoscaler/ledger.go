@@ -16,8 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// ledgerName is the ledger's file in the state directory, and ledgerVersion the version of its format.
-const ledgerName, ledgerVersion = "instances.json", 1
+// ledgerName is the ledger's file in the state directory, and ledgerVersion the version of its format. Version 1 has no cluster.
+const ledgerName, ledgerVersion = "instances.json", 2
 
 // instanceName matches the names that launcher gives to instances.
 var instanceName = regexp.MustCompile(`^mobula-[a-z0-9-]+$`)
@@ -33,8 +33,10 @@ type ledger struct {
 }
 
 type storedLedger struct {
-	Version   int     `json:"version"`
-	Provider  string  `json:"provider"`
+	Version  int    `json:"version"`
+	Provider string `json:"provider"`
+	// Cluster is the id of the cluster that the instances join, in hexadecimal. It is empty if that is not known.
+	Cluster   string  `json:"cluster"`
 	Instances []entry `json:"instances"`
 }
 
@@ -69,7 +71,7 @@ func openLedger(dir, provider string) (*ledger, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the state directory %s: %w", dir, err), l.Close())
 	}
-	l.stored.Provider = provider
+	l.stored.Version, l.stored.Provider = ledgerVersion, provider
 	return l, nil
 }
 
@@ -84,8 +86,8 @@ func (l *ledger) read(provider string) error {
 		return !instanceName.MatchString(e.Name) || !groupName.MatchString(e.Group) || e.PID < 0 || e.PID == 1
 	}
 	switch err := json.Unmarshal(text, &l.stored); {
-	case err == nil && l.stored.Version != ledgerVersion:
-		return fmt.Errorf("%s has version %d, and this program reads version %d", ledgerName, l.stored.Version, ledgerVersion)
+	case err == nil && (l.stored.Version < 1 || l.stored.Version > ledgerVersion):
+		return fmt.Errorf("%s has version %d, and this program reads versions 1 to %d", ledgerName, l.stored.Version, ledgerVersion)
 	case err != nil || slices.ContainsFunc(l.stored.Instances, invalid):
 		return fmt.Errorf("%s is corrupt: terminate the autoscaler's nodes yourself, and then delete the file", ledgerName)
 	case l.stored.Provider != provider && len(l.stored.Instances) > 0:
@@ -101,6 +103,24 @@ func (l *ledger) entries() []entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.stored.Instances)
+}
+
+func (l *ledger) cluster() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stored.Cluster
+}
+
+func (l *ledger) setCluster(id string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next := l.stored
+	next.Cluster = id
+	if err := l.write(next); err != nil {
+		return fmt.Errorf("record the cluster: %w", err)
+	}
+	l.stored = next
+	return nil
 }
 
 // find returns the entry with a name.

@@ -122,7 +122,7 @@ func TestServersOnLoopbackAreAProblemForNewInstances(t *testing.T) {
 		t.Fatal(err)
 	}
 	for servers, problems := range map[string]int{"127.0.0.1:1,[::1]:1,localhost:1": 1, "127.0.0.1:1,10.0.0.1:1": 0, "head:1": 0, "": 0} {
-		p.tickets.current.servers = servers
+		p.tickets.current.Store(&ticket{servers: servers})
 		if inventory, err := p.List(t.Context()); err != nil || len(inventory.Problems) != problems {
 			t.Errorf("with the servers %q, the problems are %q, %v", servers, inventory.Problems, err)
 		}
@@ -140,6 +140,10 @@ func TestTheListCommandShowsWhichStoredInstancesAreGone(t *testing.T) {
 	ledger := readFile(t, "testdata/instances-v1.json")
 	for list, gone := range map[string]bool{"[echo, other, mobula-g-k3j5aqzx]": false, "[echo, other]": true, "['false']": false} {
 		p := mustOpen(t, t.TempDir(), commandFile+"}\nlist: "+list, ledger)
+		instancesOf(t, p, 1)
+		if commands, ok := p.(*commandProvider); ok {
+			<-commands.listing.done
+		}
 		instance := instancesOf(t, p, 1)[0]
 		// The terminate command does not exist, which matters only if the instance may exist.
 		if err := p.Terminate(t.Context(), instance); (instance.Ended != "") != gone || (err == nil) != gone {
@@ -153,7 +157,7 @@ func TestALedgerThatCannotBeTrustedIsRefused(t *testing.T) {
 	ledger := readFile(t, "testdata/instances-v1.json")
 	for text, want := range map[string]string{
 		ledger: "it has instances of the command provider",
-		strings.Replace(ledger, `"version": 1`, `"version": 2`, 1): "has version 2",
+		strings.Replace(ledger, `"version": 1`, `"version": 3`, 1): "has version 3",
 		strings.Replace(ledger, "mobula-g-", "../", 1):             "is corrupt",
 		ledger[:20]: "is corrupt",
 	} {
@@ -179,4 +183,9 @@ func TestALocalNodeThatExitsOrHangsIsCleanedUp(t *testing.T) {
 		}
 		instancesOf(t, p, 0)
 	}
+}
+
+func TestAListCommandThatHangsDelaysNothing(t *testing.T) {
+	t.Parallel()
+	instancesOf(t, mustOpen(t, t.TempDir(), commandFile+"}\nlist: [sleep, '3000']\ncommand_timeout: 1h", readFile(t, "testdata/instances-v1.json")), 1)
 }

@@ -80,18 +80,176 @@ func (x *ResourceRequest) GetBundles() []*v1.Demand {
 	return nil
 }
 
+// NodeGroups tells the libraries which nodes the autoscaler can add. It is stored in protobuf JSON under the key "groups" in the namespace
+// "mobula.dev/autoscaler", which the Python client reads directly.
+type NodeGroups struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The version of the stored form, which is 1.
+	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// When the autoscaler reported, Unix time in nanoseconds.
+	UpdatedUnixNs int64 `protobuf:"varint,2,opt,name=updated_unix_ns,json=updatedUnixNs,proto3" json:"updated_unix_ns,omitempty"`
+	// The groups. There are none if the autoscaler has stopped.
+	Groups        []*NodeGroup `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeGroups) Reset() {
+	*x = NodeGroups{}
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeGroups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeGroups) ProtoMessage() {}
+
+func (x *NodeGroups) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeGroups.ProtoReflect.Descriptor instead.
+func (*NodeGroups) Descriptor() ([]byte, []int) {
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NodeGroups) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *NodeGroups) GetUpdatedUnixNs() int64 {
+	if x != nil {
+		return x.UpdatedUnixNs
+	}
+	return 0
+}
+
+func (x *NodeGroups) GetGroups() []*NodeGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// NodeGroup is a kind of node that the autoscaler can add.
+type NodeGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name, which is the label "ray.io/node-group" of its nodes.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// What each node has, name to units; memory in bytes.
+	Resources map[string]int64 `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The labels of each node.
+	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The least number of nodes.
+	Min uint32 `protobuf:"varint,4,opt,name=min,proto3" json:"min,omitempty"`
+	// The greatest number of nodes.
+	Max uint32 `protobuf:"varint,5,opt,name=max,proto3" json:"max,omitempty"`
+	// Why its launches are paused; empty if they are not.
+	Failure       string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeGroup) Reset() {
+	*x = NodeGroup{}
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeGroup) ProtoMessage() {}
+
+func (x *NodeGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeGroup.ProtoReflect.Descriptor instead.
+func (*NodeGroup) Descriptor() ([]byte, []int) {
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NodeGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NodeGroup) GetResources() map[string]int64 {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+func (x *NodeGroup) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *NodeGroup) GetMin() uint32 {
+	if x != nil {
+		return x.Min
+	}
+	return 0
+}
+
+func (x *NodeGroup) GetMax() uint32 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+func (x *NodeGroup) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // ReportAutoscalerRequest has the autoscaler's status.
 type ReportAutoscalerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The status. The node sets its time.
-	Status        *v1.AutoscalerStatus `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
+	Status *v1.AutoscalerStatus `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
+	// The groups, which the node stores as NodeGroups.
+	Groups        []*NodeGroup `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportAutoscalerRequest) Reset() {
 	*x = ReportAutoscalerRequest{}
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[1]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -103,7 +261,7 @@ func (x *ReportAutoscalerRequest) String() string {
 func (*ReportAutoscalerRequest) ProtoMessage() {}
 
 func (x *ReportAutoscalerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[1]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -116,12 +274,19 @@ func (x *ReportAutoscalerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAutoscalerRequest.ProtoReflect.Descriptor instead.
 func (*ReportAutoscalerRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{1}
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReportAutoscalerRequest) GetStatus() *v1.AutoscalerStatus {
 	if x != nil {
 		return x.Status
+	}
+	return nil
+}
+
+func (x *ReportAutoscalerRequest) GetGroups() []*NodeGroup {
+	if x != nil {
+		return x.Groups
 	}
 	return nil
 }
@@ -135,7 +300,7 @@ type ReportAutoscalerResponse struct {
 
 func (x *ReportAutoscalerResponse) Reset() {
 	*x = ReportAutoscalerResponse{}
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[2]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -147,7 +312,7 @@ func (x *ReportAutoscalerResponse) String() string {
 func (*ReportAutoscalerResponse) ProtoMessage() {}
 
 func (x *ReportAutoscalerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[2]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -160,7 +325,7 @@ func (x *ReportAutoscalerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAutoscalerResponse.ProtoReflect.Descriptor instead.
 func (*ReportAutoscalerResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{2}
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{4}
 }
 
 // SetResourceRequestRequest has the new request.
@@ -174,7 +339,7 @@ type SetResourceRequestRequest struct {
 
 func (x *SetResourceRequestRequest) Reset() {
 	*x = SetResourceRequestRequest{}
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[3]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -186,7 +351,7 @@ func (x *SetResourceRequestRequest) String() string {
 func (*SetResourceRequestRequest) ProtoMessage() {}
 
 func (x *SetResourceRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[3]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -199,7 +364,7 @@ func (x *SetResourceRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResourceRequestRequest.ProtoReflect.Descriptor instead.
 func (*SetResourceRequestRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{3}
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetResourceRequestRequest) GetRequest() *ResourceRequest {
@@ -218,7 +383,7 @@ type SetResourceRequestResponse struct {
 
 func (x *SetResourceRequestResponse) Reset() {
 	*x = SetResourceRequestResponse{}
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[4]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -230,7 +395,7 @@ func (x *SetResourceRequestResponse) String() string {
 func (*SetResourceRequestResponse) ProtoMessage() {}
 
 func (x *SetResourceRequestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[4]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -243,7 +408,7 @@ func (x *SetResourceRequestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResourceRequestResponse.ProtoReflect.Descriptor instead.
 func (*SetResourceRequestResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{4}
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{6}
 }
 
 // GetResourceRequestRequest asks for the request.
@@ -255,7 +420,7 @@ type GetResourceRequestRequest struct {
 
 func (x *GetResourceRequestRequest) Reset() {
 	*x = GetResourceRequestRequest{}
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[5]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -267,7 +432,7 @@ func (x *GetResourceRequestRequest) String() string {
 func (*GetResourceRequestRequest) ProtoMessage() {}
 
 func (x *GetResourceRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[5]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -280,21 +445,24 @@ func (x *GetResourceRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetResourceRequestRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{5}
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{7}
 }
 
 // GetResourceRequestResponse has the request.
 type GetResourceRequestResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The request. It has no bundles if there is none.
-	Request       *ResourceRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	Request *ResourceRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// The work that libraries would submit if there were more nodes; at most 1,000. It must fit into the free resources. Each run stores its
+	// part as a ResourceRequest under a key "demand/ID", where strategy and bundles are read too. A key expires 15 seconds after its last write.
+	Demands       []*v1.Demand `protobuf:"bytes,2,rep,name=demands,proto3" json:"demands,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetResourceRequestResponse) Reset() {
 	*x = GetResourceRequestResponse{}
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[6]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -306,7 +474,7 @@ func (x *GetResourceRequestResponse) String() string {
 func (*GetResourceRequestResponse) ProtoMessage() {}
 
 func (x *GetResourceRequestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[6]
+	mi := &file_mobula_cluster_v1_autoscaler_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -319,12 +487,19 @@ func (x *GetResourceRequestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResourceRequestResponse.ProtoReflect.Descriptor instead.
 func (*GetResourceRequestResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{6}
+	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetResourceRequestResponse) GetRequest() *ResourceRequest {
 	if x != nil {
 		return x.Request
+	}
+	return nil
+}
+
+func (x *GetResourceRequestResponse) GetDemands() []*v1.Demand {
+	if x != nil {
+		return x.Demands
 	}
 	return nil
 }
@@ -336,16 +511,36 @@ const file_mobula_cluster_v1_autoscaler_proto_rawDesc = "" +
 	"\"mobula/cluster/v1/autoscaler.proto\x12\x11mobula.cluster.v1\x1a\x18mobula/v1/activity.proto\"X\n" +
 	"\x0fResourceRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12+\n" +
-	"\abundles\x18\x02 \x03(\v2\x11.mobula.v1.DemandR\abundles\"N\n" +
+	"\abundles\x18\x02 \x03(\v2\x11.mobula.v1.DemandR\abundles\"\x84\x01\n" +
+	"\n" +
+	"NodeGroups\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\x12&\n" +
+	"\x0fupdated_unix_ns\x18\x02 \x01(\x03R\rupdatedUnixNs\x124\n" +
+	"\x06groups\x18\x03 \x03(\v2\x1c.mobula.cluster.v1.NodeGroupR\x06groups\"\xe3\x02\n" +
+	"\tNodeGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12I\n" +
+	"\tresources\x18\x02 \x03(\v2+.mobula.cluster.v1.NodeGroup.ResourcesEntryR\tresources\x12@\n" +
+	"\x06labels\x18\x03 \x03(\v2(.mobula.cluster.v1.NodeGroup.LabelsEntryR\x06labels\x12\x10\n" +
+	"\x03min\x18\x04 \x01(\rR\x03min\x12\x10\n" +
+	"\x03max\x18\x05 \x01(\rR\x03max\x12\x18\n" +
+	"\afailure\x18\x06 \x01(\tR\afailure\x1a<\n" +
+	"\x0eResourcesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
 	"\x17ReportAutoscalerRequest\x123\n" +
-	"\x06status\x18\x01 \x01(\v2\x1b.mobula.v1.AutoscalerStatusR\x06status\"\x1a\n" +
+	"\x06status\x18\x01 \x01(\v2\x1b.mobula.v1.AutoscalerStatusR\x06status\x124\n" +
+	"\x06groups\x18\x02 \x03(\v2\x1c.mobula.cluster.v1.NodeGroupR\x06groups\"\x1a\n" +
 	"\x18ReportAutoscalerResponse\"Y\n" +
 	"\x19SetResourceRequestRequest\x12<\n" +
 	"\arequest\x18\x01 \x01(\v2\".mobula.cluster.v1.ResourceRequestR\arequest\"\x1c\n" +
 	"\x1aSetResourceRequestResponse\"\x1b\n" +
-	"\x19GetResourceRequestRequest\"Z\n" +
+	"\x19GetResourceRequestRequest\"\x87\x01\n" +
 	"\x1aGetResourceRequestResponse\x12<\n" +
-	"\arequest\x18\x01 \x01(\v2\".mobula.cluster.v1.ResourceRequestR\arequest2\xe6\x02\n" +
+	"\arequest\x18\x01 \x01(\v2\".mobula.cluster.v1.ResourceRequestR\arequest\x12+\n" +
+	"\ademands\x18\x02 \x03(\v2\x11.mobula.v1.DemandR\ademands2\xe6\x02\n" +
 	"\x11AutoscalerService\x12k\n" +
 	"\x10ReportAutoscaler\x12*.mobula.cluster.v1.ReportAutoscalerRequest\x1a+.mobula.cluster.v1.ReportAutoscalerResponse\x12q\n" +
 	"\x12SetResourceRequest\x12,.mobula.cluster.v1.SetResourceRequestRequest\x1a-.mobula.cluster.v1.SetResourceRequestResponse\x12q\n" +
@@ -363,34 +558,43 @@ func file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP() []byte {
 	return file_mobula_cluster_v1_autoscaler_proto_rawDescData
 }
 
-var file_mobula_cluster_v1_autoscaler_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_mobula_cluster_v1_autoscaler_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_mobula_cluster_v1_autoscaler_proto_goTypes = []any{
 	(*ResourceRequest)(nil),            // 0: mobula.cluster.v1.ResourceRequest
-	(*ReportAutoscalerRequest)(nil),    // 1: mobula.cluster.v1.ReportAutoscalerRequest
-	(*ReportAutoscalerResponse)(nil),   // 2: mobula.cluster.v1.ReportAutoscalerResponse
-	(*SetResourceRequestRequest)(nil),  // 3: mobula.cluster.v1.SetResourceRequestRequest
-	(*SetResourceRequestResponse)(nil), // 4: mobula.cluster.v1.SetResourceRequestResponse
-	(*GetResourceRequestRequest)(nil),  // 5: mobula.cluster.v1.GetResourceRequestRequest
-	(*GetResourceRequestResponse)(nil), // 6: mobula.cluster.v1.GetResourceRequestResponse
-	(*v1.Demand)(nil),                  // 7: mobula.v1.Demand
-	(*v1.AutoscalerStatus)(nil),        // 8: mobula.v1.AutoscalerStatus
+	(*NodeGroups)(nil),                 // 1: mobula.cluster.v1.NodeGroups
+	(*NodeGroup)(nil),                  // 2: mobula.cluster.v1.NodeGroup
+	(*ReportAutoscalerRequest)(nil),    // 3: mobula.cluster.v1.ReportAutoscalerRequest
+	(*ReportAutoscalerResponse)(nil),   // 4: mobula.cluster.v1.ReportAutoscalerResponse
+	(*SetResourceRequestRequest)(nil),  // 5: mobula.cluster.v1.SetResourceRequestRequest
+	(*SetResourceRequestResponse)(nil), // 6: mobula.cluster.v1.SetResourceRequestResponse
+	(*GetResourceRequestRequest)(nil),  // 7: mobula.cluster.v1.GetResourceRequestRequest
+	(*GetResourceRequestResponse)(nil), // 8: mobula.cluster.v1.GetResourceRequestResponse
+	nil,                                // 9: mobula.cluster.v1.NodeGroup.ResourcesEntry
+	nil,                                // 10: mobula.cluster.v1.NodeGroup.LabelsEntry
+	(*v1.Demand)(nil),                  // 11: mobula.v1.Demand
+	(*v1.AutoscalerStatus)(nil),        // 12: mobula.v1.AutoscalerStatus
 }
 var file_mobula_cluster_v1_autoscaler_proto_depIdxs = []int32{
-	7, // 0: mobula.cluster.v1.ResourceRequest.bundles:type_name -> mobula.v1.Demand
-	8, // 1: mobula.cluster.v1.ReportAutoscalerRequest.status:type_name -> mobula.v1.AutoscalerStatus
-	0, // 2: mobula.cluster.v1.SetResourceRequestRequest.request:type_name -> mobula.cluster.v1.ResourceRequest
-	0, // 3: mobula.cluster.v1.GetResourceRequestResponse.request:type_name -> mobula.cluster.v1.ResourceRequest
-	1, // 4: mobula.cluster.v1.AutoscalerService.ReportAutoscaler:input_type -> mobula.cluster.v1.ReportAutoscalerRequest
-	3, // 5: mobula.cluster.v1.AutoscalerService.SetResourceRequest:input_type -> mobula.cluster.v1.SetResourceRequestRequest
-	5, // 6: mobula.cluster.v1.AutoscalerService.GetResourceRequest:input_type -> mobula.cluster.v1.GetResourceRequestRequest
-	2, // 7: mobula.cluster.v1.AutoscalerService.ReportAutoscaler:output_type -> mobula.cluster.v1.ReportAutoscalerResponse
-	4, // 8: mobula.cluster.v1.AutoscalerService.SetResourceRequest:output_type -> mobula.cluster.v1.SetResourceRequestResponse
-	6, // 9: mobula.cluster.v1.AutoscalerService.GetResourceRequest:output_type -> mobula.cluster.v1.GetResourceRequestResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	11, // 0: mobula.cluster.v1.ResourceRequest.bundles:type_name -> mobula.v1.Demand
+	2,  // 1: mobula.cluster.v1.NodeGroups.groups:type_name -> mobula.cluster.v1.NodeGroup
+	9,  // 2: mobula.cluster.v1.NodeGroup.resources:type_name -> mobula.cluster.v1.NodeGroup.ResourcesEntry
+	10, // 3: mobula.cluster.v1.NodeGroup.labels:type_name -> mobula.cluster.v1.NodeGroup.LabelsEntry
+	12, // 4: mobula.cluster.v1.ReportAutoscalerRequest.status:type_name -> mobula.v1.AutoscalerStatus
+	2,  // 5: mobula.cluster.v1.ReportAutoscalerRequest.groups:type_name -> mobula.cluster.v1.NodeGroup
+	0,  // 6: mobula.cluster.v1.SetResourceRequestRequest.request:type_name -> mobula.cluster.v1.ResourceRequest
+	0,  // 7: mobula.cluster.v1.GetResourceRequestResponse.request:type_name -> mobula.cluster.v1.ResourceRequest
+	11, // 8: mobula.cluster.v1.GetResourceRequestResponse.demands:type_name -> mobula.v1.Demand
+	3,  // 9: mobula.cluster.v1.AutoscalerService.ReportAutoscaler:input_type -> mobula.cluster.v1.ReportAutoscalerRequest
+	5,  // 10: mobula.cluster.v1.AutoscalerService.SetResourceRequest:input_type -> mobula.cluster.v1.SetResourceRequestRequest
+	7,  // 11: mobula.cluster.v1.AutoscalerService.GetResourceRequest:input_type -> mobula.cluster.v1.GetResourceRequestRequest
+	4,  // 12: mobula.cluster.v1.AutoscalerService.ReportAutoscaler:output_type -> mobula.cluster.v1.ReportAutoscalerResponse
+	6,  // 13: mobula.cluster.v1.AutoscalerService.SetResourceRequest:output_type -> mobula.cluster.v1.SetResourceRequestResponse
+	8,  // 14: mobula.cluster.v1.AutoscalerService.GetResourceRequest:output_type -> mobula.cluster.v1.GetResourceRequestResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_mobula_cluster_v1_autoscaler_proto_init() }
@@ -404,7 +608,7 @@ func file_mobula_cluster_v1_autoscaler_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_cluster_v1_autoscaler_proto_rawDesc), len(file_mobula_cluster_v1_autoscaler_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
