@@ -139,7 +139,7 @@ soak-test: python ## Check what thousands of rounds of mixed work leave behind.
 hypothesis-test: python ## Run the property tests of the Python client with new random examples.
 	@$(call pytest-in,.venv) $(PARALLEL) -m hypothesis --hypothesis-profile=random $(CORE_ONLY)
 
-libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the long tests of a library. % is data, train, tune, serve, rl, bridge, frameworks or ray_api.
+libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the long tests of a library. % is data, train, tune, serve, elastic, rl, bridge, frameworks or ray_api.
 	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/$* -k 'not test_library_works'
 
 bridge-test-%: python .venv-libraries/built ## Run Ray's own libraries, in the releases that start with %, such as 2.5 or 2.61.

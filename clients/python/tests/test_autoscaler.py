@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support.autoscaler import Scaled, members, scaled_cluster
 from support.eventually import eventually
 
 import mobula
-from mobula._program.node import find_binary
+from mobula._program.capacity import Capacity, Machine, decode_groups
+from mobula._program.node_demand import Need, NodeDemand
 from mobula.autoscaler import request_resources
 from mobula.cluster_utils import Cluster
 from mobula.ray.autoscaler import sdk
@@ -31,49 +31,10 @@ groups:
 """
 
 
-class Scaled:
-    """A head without CPUs, and the autoscaler's processes."""
-
-    def __init__(self, head: str, config: Path) -> None:
-        self.head, self.config = head, config
-        self.processes: list[subprocess.Popen[bytes]] = []
-
-    def start(self) -> subprocess.Popen[bytes]:
-        self.processes.append(subprocess.Popen([find_binary(), "autoscale", "--config", self.config, "--address", self.head]))
-        return self.processes[-1]
-
-    def run(self, *arguments: str | Path, status: int = 0) -> str:
-        done = subprocess.run([find_binary(), *arguments, "--address", self.head], capture_output=True, text=True, timeout=120)
-        assert done.returncode == status, done.stdout + done.stderr
-        return done.stdout + done.stderr
-
-    def status(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.run("status", "--json")).get("autoscaler", {})
-        return found
-
-    def instances(self) -> list[dict[str, Any]]:
-        ledger = Path(f"{self.config}.state", "instances.json")
-        found: list[dict[str, Any]] = json.loads(ledger.read_text())["instances"] if ledger.exists() else []
-        return found
-
-
 @pytest.fixture
 def scaled(binary: str, tmp_path: Path) -> Iterator[Scaled]:
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    assert cluster.head_node is not None
-    made = Scaled(cluster.head_node.directory, tmp_path / "autoscaler.yaml")
-    try:
-        made.config.write_text(CONFIG.format(node_dir=made.head))  # That path is short enough for sockets.
-        mobula.init(cluster.address, log_to_driver=False)
+    with scaled_cluster(binary, tmp_path, CONFIG) as made:
         yield made
-    finally:
-        for process in made.processes:
-            process.kill()
-            process.wait()
-        for instance in made.instances():
-            directory = Path(instance["node_dir"], instance["name"])
-            subprocess.run([binary, "down", "--force", "--timeout", "30s", "--address", directory], capture_output=True, timeout=120)
-        cluster.shutdown()
 
 
 @mobula.remote(num_cpus=1)
@@ -93,10 +54,6 @@ def hold(directory: Path) -> str:
     while not (directory / "released").exists():
         time.sleep(0.05)
     return "finished"
-
-
-def members() -> set[str]:
-    return {node["NodeID"] for node in mobula.nodes() if node["Alive"] and node["Labels"]["mobula.dev/role"] == "member"}
 
 
 def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled: Scaled) -> None:
@@ -130,7 +87,14 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     second.terminate()
     assert second.wait(120) == 0
     eventually(lambda: scaled.status().get("state") == "stopped", "the status says that it has stopped")
-    mobula.kill(actor)
+    foreign = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
+    try:
+        assert foreign.head_node is not None
+        assert "has instances of cluster" in Scaled(foreign.head_node.directory, scaled.config).run("autoscale", "--config", scaled.config, status=1)
+        assert mobula.get(actor.node.remote(), timeout=120) == home
+        mobula.kill(actor)
+    finally:
+        foreign.shutdown()
     assert "because all nodes are being removed" in scaled.run("autoscale", "--config", scaled.config, "--remove-nodes")
     assert scaled.instances() == []
     assert not list(Path(scaled.head).glob("mobula-*"))
@@ -153,6 +117,24 @@ def test_a_requested_node_is_replaced_when_it_is_preempted(scaled: Scaled, tmp_p
     assert mobula.get(task, timeout=120) == "finished"
     request_resources()
     eventually(lambda: not scaled.instances(), "the withdrawal removes the nodes")
+
+
+def test_a_stated_demand_gets_nodes_until_it_is_withdrawn(scaled: Scaled, capsys: pytest.CaptureFixture[str]) -> None:
+    assert not Capacity.read().addable
+    scaled.start()
+    eventually(lambda: scaled.status().get("state") == "running", "the autoscaler runs")
+    assert len(Capacity.read().addable) == 4
+    need = Need([{"CPU": 0.5}] * 2, 1, [{"zone": "b"}, {}], "STRICT_SPREAD")
+    capacity = NodeDemand("train").wait([need], lambda capacity: len(capacity.present) < 3)
+    assert [machine.labels["ray.io/node-group"] for machine in capacity.addable] == ["plain", "plain"]
+    assert "mobula.train: the autoscaler is adding nodes for 2 x {CPU 0.5}" in capsys.readouterr().err
+    eventually(lambda: not scaled.instances(), "the withdrawal removes the nodes")
+
+
+def test_stored_groups_count_only_while_they_are_recent() -> None:
+    sample = b'{"version":1, "updatedUnixNs":"1000000000", "groups":[{"name":"g", "resources":{"GPU":"20000"}, "max":2}]}'  # Never change it.
+    assert Capacity([], decode_groups(sample, 2)).addable == [Machine({"GPU": 2})] * 2
+    assert decode_groups(sample, 100) == decode_groups(sample[:20], 2) == decode_groups(b"[]", 2) == {}
 
 
 @pytest.mark.parametrize(

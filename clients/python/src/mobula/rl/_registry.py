@@ -90,12 +90,13 @@ class _Registry:
     def _share(self, entries: dict[_Key, bytes]) -> None:
         if not entries:
             return
+        from mobula._program.capacity import node_for_helpers
         from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
         context = mobula.get_runtime_context()
-        here = NodeAffinitySchedulingStrategy(context.get_node_id(), soft=False)
+        there = NodeAffinitySchedulingStrategy(node_for_helpers(), soft=False)
         shelves = mobula.remote(_Shelf).options(
-            name=context.get_job_id(), namespace=__name__, get_if_exists=True, num_cpus=0, scheduling_strategy=here
+            name=context.get_job_id(), namespace=__name__, get_if_exists=True, num_cpus=0, scheduling_strategy=there
         )
         self._shelf = shelves.remote()
         mobula.get(self._shelf.put.remote(entries))

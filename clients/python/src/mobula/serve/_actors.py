@@ -15,6 +15,7 @@ from mobula import ActorHandle
 from mobula._calls.handle import handle_of_template
 from mobula._calls.refs import INDEX_0
 from mobula._gen import session_pb2, value_pb2
+from mobula._program.capacity import node_for_helpers
 from mobula._session.process import session
 from mobula._session.session import Session
 from mobula._values import errors
@@ -71,6 +72,18 @@ def create(cls: type, name: str, options: Mapping[str, Any], *args: object) -> A
     """Creates an actor that this node owns. By default it runs on this node if it can, and holds no CPU."""
     defaults = {"name": name, "namespace": NAMESPACE, "lifetime": "detached", "num_cpus": 0, "scheduling_strategy": "DEFAULT"}
     actor: ActorHandle[Any] = mobula.ActorClass(cls, {**defaults, **options}).remote(*args)
+    return actor
+
+
+def create_helper(cls: type, name: str, options: Mapping[str, Any]) -> ActorHandle[Any]:
+    """Creates an actor on this node, or on a server if it would keep the autoscaler from removing this node."""
+    node_id = node_for_helpers()
+    if node_id == mobula.get_runtime_context().get_node_id():
+        return create(cls, name, options)
+    there = NodeAffinitySchedulingStrategy(node_id, soft=False)
+    mobula.remote(num_cpus=0, max_retries=0, scheduling_strategy=there)(_create_here).remote(cls, name, options, ()).future().result()
+    if (actor := find(name)) is None:
+        raise RayServeException(f"the actor {name} has died while it was starting on node {node_id}")
     return actor
 
 

@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import os
 import secrets
+import sys
 import time
 import warnings
 from collections.abc import Mapping, Sequence
@@ -16,6 +17,7 @@ from typing import Any
 import mobula
 from mobula import ActorHandle, ObjectRef
 from mobula._options import ray_keywords, unsupported
+from mobula._program.capacity import node_groups
 from mobula._program.lookup import long_running_address
 from mobula._program.node import find_binary
 from mobula._program.remote import gateway
@@ -124,7 +126,7 @@ def open_serve(http: HTTPOptions | None = None, logging_config: LoggingConfig | 
 def create_launcher(runtime_env: Mapping[str, Any] | None = None) -> tuple[str, ActorHandle[Any]]:
     """Creates the launcher of an application, and returns its name and its handle."""
     name = _actors.LAUNCHER + secrets.token_hex(4)
-    return name, _actors.create(ServeLauncher, name, {"max_restarts": -1, "max_concurrency": CALLS_MAX, "runtime_env": runtime_env})
+    return name, _actors.create_helper(ServeLauncher, name, {"max_restarts": -1, "max_concurrency": CALLS_MAX, "runtime_env": runtime_env})
 
 
 def with_launcher(name: str, route_prefix: str | None, deployments: list[DeploymentSpec]) -> AppSpec:
@@ -138,6 +140,9 @@ def with_launcher(name: str, route_prefix: str | None, deployments: list[Deploym
 def deploy(specs: list[AppSpec], config: dict[str, Any] | None = None) -> None:
     """Gives applications to the controller, and returns when they run. ``config`` is the configuration file that they come from, if any."""
     accepted: Accepted = call("submit", specs, config)
+    # The controller of an earlier version lacks the method.
+    if node_groups() and hasattr(_actors.find_controller(), "node_notice") and (notice := call("node_notice", list(accepted.deploying))):
+        print(f"mobula.serve: {notice}", file=sys.stderr, flush=True)
     for name, submission in accepted.deploying.items():
         call("wait", name, submission)
     for name in accepted.deleting:

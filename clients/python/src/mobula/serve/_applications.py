@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from mobula._program.capacity import Capacity
 from mobula.serve._autoscaling import bounds_of
 from mobula.serve._context import ReplicaRank
 from mobula.serve._controller_state import App, Deployment, Phase, Replica, State
@@ -17,7 +18,9 @@ from mobula.serve.exceptions import DeployError
 from mobula.serve.schema import ApplicationStatus, ApplicationStatusOverview, DeploymentStatus, DeploymentStatusOverview
 
 _CROWDED_MAX_S = 60
-"""How long a new application waits for resources that other work is using."""
+"""How long a new application waits for resources that other work is using, or for a node whose launches fail."""
+_GROWING_MAX_S = 3600
+"""How long it waits for the next node from the autoscaler."""
 
 
 def check_route(state: State, path: str | None, owner: str, leaving: Collection[str] = ()) -> None:
@@ -28,12 +31,22 @@ def check_route(state: State, path: str | None, owner: str, leaving: Collection[
         raise DeployError(f"{owner} cannot have the route {path}: {owners[path]} has it")
 
 
-def check(state: State, specs: Sequence[AppSpec], removed: Collection[str], nodes: Mapping[str, Node], capacity: float | None) -> None:
-    """Raises DeployError if the applications conflict with each other or with those that stay, or need more resources than the cluster has."""
+def check(
+    state: State,
+    specs: Sequence[AppSpec],
+    removed: Collection[str],
+    nodes: Mapping[str, Node],
+    capacity: float | None,
+    cluster: Capacity | None = None,
+) -> None:
+    """Raises DeployError if the applications conflict with each other or with those that stay, or need more resources than the cluster can have."""
     leaving = {*removed, *(spec.name for spec in specs)}
     total: Counter[str] = Counter()
     for node in nodes.values():
         total.update(node.total)
+    for machine in cluster.addable if cluster else ():
+        total.update(machine.resources)
+    at_most = cluster.at_most if cluster else ""
     others = [spec for app in state.apps.values() if app.target and app.name not in leaving for spec in app.target.deployments]
     for number, new in enumerate(specs):
         check_route(state, new.route_prefix, f"application {new.name!r}", leaving)
@@ -49,7 +62,7 @@ def check(state: State, specs: Sequence[AppSpec], removed: Collection[str], node
                 users = ", ".join(f"{key}: {amount:g}" for key, amount in needs.items() if amount) or "one replica"
                 raise DeployError(
                     f"Deploying application {new.name} failed: replicas need {need:g} {resource} ({users}), and the cluster has "
-                    f"{total[resource]:g}. Ask for fewer replicas, or for less in ray_actor_options, where num_cpus is 1 by default."
+                    f"{total[resource]:g}{at_most}. Ask for fewer replicas, or for less in ray_actor_options, where num_cpus is 1 by default."
                 )
         others += new.deployments
 
@@ -139,6 +152,10 @@ def _failure(deployment: Deployment, now: float) -> str:
     spec = deployment.spec
     if deployment.crowded_since is not None and now - deployment.crowded_since > _CROWDED_MAX_S:
         return f"a replica of {spec.name} has waited {_CROWDED_MAX_S} s for {_wanted_node(spec)}"
+    limit = _CROWDED_MAX_S if deployment.launch_failure else _GROWING_MAX_S
+    if deployment.growing_since is not None and now - deployment.growing_since > limit:
+        why = deployment.launch_failure or "`mobula status` says why"
+        return f"the autoscaler has not added {_wanted_node(spec)} for {spec.name} within {limit} s: {why}"
     return deployment.failure and f"{spec.name} {'did not start' if deployment.failures else 'was not reconfigured'}: {deployment.failure}"
 
 
@@ -201,4 +218,6 @@ def _deployment_overview(state: State, app: App, deployment: Deployment, nodes: 
     else:
         status = DeploymentStatus.UNHEALTHY if running < deployment.target else DeploymentStatus.UPDATING
     message = deployment.failure if deployment.crowded_since is None else f"a replica waits for {_wanted_node(deployment.spec)}"
+    if deployment.growing_since is not None:
+        message = f"a replica waits for the autoscaler to add {_wanted_node(deployment.spec)}"
     return DeploymentStatusOverview(status, dict(Counter(r.phase.value for r in replicas)), message)

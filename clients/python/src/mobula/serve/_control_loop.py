@@ -9,17 +9,20 @@ import secrets
 import sys
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from mobula._calls.options import HEAD
 from mobula._gen import controlplane_pb2, state_pb2
 from mobula._program import cluster
+from mobula._program.capacity import Capacity, Machine, NodeGroup, is_removable, node_groups
+from mobula._program.node_demand import Need, NodeDemand, launch_failure
 from mobula._session.ask import ask_state
 from mobula.serve import _actors, _applications, _store
-from mobula.serve._controller_state import Phase, State, decode, encode, snapshot
+from mobula.serve._controller_state import Deployment, Phase, State, decode, encode, snapshot
+from mobula.serve._growth import need_of
 from mobula.serve._placement import Node
 from mobula.serve._proxy_set import ProxySet
-from mobula.serve._reconcile import reconcile
+from mobula.serve._reconcile import Decision, reconcile
 from mobula.serve._replica_set import FAILURES, ReplicaSet, spawn
 from mobula.serve._scaling import Scaling
 from mobula.serve._specs import AppSpec, Table
@@ -36,7 +39,7 @@ _FAILURE_GRACE_S = 5
 """How long requests still wait at a failed deployment, so that a rollback can serve them."""
 
 
-def list_nodes() -> dict[str, Node]:
+def list_nodes(groups: Mapping[str, NodeGroup]) -> dict[str, Node]:
     """Returns the live nodes by their ids."""
     nodes = {}
     for info in ask_state("ListNodes", state_pb2.ListNodesRequest(limit=10_000), timeout=10).nodes:
@@ -46,8 +49,14 @@ def list_nodes() -> dict[str, Node]:
             node_id = record.ref.node_id.hex()
             names = {f"node:{cluster.address_of(info)[0]}": 1.0} | ({HEAD: 1.0} if head else {})
             total, free = (cluster._quantities({u.name: getattr(u, which) for u in info.resources}) | names for which in ("total", "free"))
-            nodes[node_id] = Node(node_id, total, free, {"ray.io/node-id": node_id} | {x.name: x.value for x in record.labels}, head, draining)
+            labels = {"ray.io/node-id": node_id} | {x.name: x.value for x in record.labels}
+            nodes[node_id] = Node(node_id, total, free, labels, head, draining, is_removable(labels, groups))
     return nodes
+
+
+def _read_cluster() -> tuple[dict[str, Node], Capacity]:
+    nodes = list_nodes(groups := node_groups())
+    return nodes, Capacity([Machine(node.total, node.labels) for node in nodes.values() if not node.draining], groups)
 
 
 class ControlLoop:
@@ -56,7 +65,9 @@ class ControlLoop:
     def __init__(self, state: State) -> None:
         state.epoch += 1
         self.state = state
-        self.nodes = list_nodes()  # updated in place
+        self.nodes, self.capacity = _read_cluster()  # the nodes are updated in place
+        self.needs: dict[str, Need] = {}  # of the replicas that lack resources, by deployment key
+        self._demand = NodeDemand(key="serve")
         self.tables: dict[str, Table] = {}  # by deployment key; they reflect the stored state
         self.rounds = 0  # how many have finished
         self.ended = False
@@ -98,7 +109,7 @@ class ControlLoop:
     async def refresh_nodes(self) -> None:
         """Reads the nodes. If the control plane does not answer, the last list stays."""
         with contextlib.suppress(*FAILURES):
-            nodes = await asyncio.to_thread(list_nodes)
+            nodes, self.capacity = await asyncio.to_thread(_read_cluster)
             self.nodes.update(nodes)
             for node in self.nodes.keys() - nodes.keys():
                 del self.nodes[node]
@@ -133,7 +144,11 @@ class ControlLoop:
 
     async def _round(self) -> None:
         state, now = self.state, time.monotonic()
+        had_needs, self.needs = bool(self.needs), {}
         self._decide(now)
+        if self.needs or had_needs:  # A pending placement group is demand already.
+            unsubmitted = [need for key, need in self.needs.items() if not state.deployments[key].spec.config.placement_group_bundles]
+            await asyncio.to_thread(self._demand.state, unsubmitted, self.capacity)
         launchers, values = self._launchers - state.launchers(), self._values - state.stored_values()
         if (current := snapshot(state)) != self._snapshot:
             data = encode(state)
@@ -163,8 +178,7 @@ class ControlLoop:
             if replica.key not in state.deployments:
                 replica.phase = Phase.STOPPING
         for deployment in state.deployments.values():
-            decision = reconcile(deployment, list(state.replicas.values()), self.nodes, now)
-            deployment.crowded_since = (deployment.crowded_since or now) if decision.crowded else None
+            decision = self._reconcile(deployment, now)
             for replica in decision.stop:
                 replica.phase, replica.grace_s = Phase.STOPPING, deployment.spec.config.graceful_shutdown_timeout_s
             for replica in decision.start:
@@ -172,6 +186,19 @@ class ControlLoop:
                 replica.launcher = deployment.launcher if deployment.spec.config.placement_group_bundles else ""
                 state.replicas[replica.id] = replica
         self.proxies.decide(now)
+
+    def _reconcile(self, deployment: Deployment, now: float) -> Decision:
+        """Decides about the replicas of a deployment, and notes what they wait for."""
+        replicas, candidates = list(self.state.replicas.values()), list[Machine]()
+        decision = reconcile(deployment, replicas, self.nodes, now)
+        if decision.crowded and self.capacity.groups:
+            need = self.needs[deployment.spec.key] = need_of(deployment.spec, decision.lacking, self.nodes, self.capacity)
+            if candidates := need.candidates(self.capacity):
+                decision = reconcile(deployment, replicas, self.nodes, now, may_grow=True)
+        deployment.crowded_since = (deployment.crowded_since or now) if decision.crowded and not candidates else None
+        deployment.growing_since = (deployment.growing_since or now) if candidates and not decision.start else None
+        deployment.launch_failure = launch_failure(candidates)
+        return decision
 
     def _store(self, data: bytes) -> None:
         before, version = _store.read(_store.STATE)

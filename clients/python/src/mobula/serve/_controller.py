@@ -9,9 +9,10 @@ import time
 from typing import Any
 
 from mobula import ActorHandle
+from mobula._program.node_demand import notice
 from mobula.serve import _actors, _applications, _details, _store
 from mobula.serve._control_loop import ControlLoop
-from mobula.serve._controller_state import State, decode, encode
+from mobula.serve._controller_state import Phase, Replica, State, decode, encode
 from mobula.serve._replica_set import DRAINING_POLL_S, own_node_drains, spawn
 from mobula.serve._specs import CALLS_MAX, Accepted, AppSpec, Endpoint, Settings, Table
 from mobula.serve.exceptions import DeployError, RayServeException
@@ -27,8 +28,8 @@ _SUBMITTED_BYTES_MAX = 256 << 10
 
 
 def create_controller() -> ActorHandle[Any]:
-    """Returns the controller, which is created on this node if there is none."""
-    return _actors.create(ServeController, _actors.CONTROLLER, {"get_if_exists": True, "max_restarts": -1, "max_concurrency": CALLS_MAX})
+    """Returns the controller, which is created if there is none."""
+    return _actors.create_helper(ServeController, _actors.CONTROLLER, {"get_if_exists": True, "max_restarts": -1, "max_concurrency": CALLS_MAX})
 
 
 class ServeController:
@@ -130,7 +131,7 @@ class ServeController:
         for name in removed:
             self._check_unused(state, name)
         capacity = state.target_capacity if config is None else config.get("target_capacity")
-        _applications.check(state, specs, removed, loop.nodes, capacity)
+        _applications.check(state, specs, removed, loop.nodes, capacity, loop.capacity)
         submitted = dataclasses.replace(state, config={"config": config or state.config, "specs": specs})
         if len(encode(submitted)) > _SUBMITTED_BYTES_MAX:
             raise DeployError(f"the options of all applications would take more than {_SUBMITTED_BYTES_MAX >> 10} KiB in the control plane")
@@ -143,6 +144,19 @@ class ServeController:
                 _applications.submit(state, spec, time.time())
         await loop.published()
         return accepted
+
+    async def node_notice(self, apps: list[str]) -> str:
+        """Says which replicas of some applications the autoscaler adds nodes for, or returns an empty string."""
+        loop = await self._running()
+        state = loop.state
+
+        def is_known(r: Replica) -> bool:  # A replica with a placement group learns after a moment that it must wait.
+            return bool(r.node) or r.waiting or r.phase != Phase.STARTING
+
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(loop.until(lambda: all(map(is_known, state.replicas.values()))), _FOLLOW_S)
+        await loop.published()
+        return notice([loop.needs[key] for key, d in state.deployments.items() if d.spec.app in apps and key in loop.needs], loop.capacity)
 
     async def wait(self, name: str, submission: str) -> None:
         """Returns when an application runs as submitted. Raises DeployError."""

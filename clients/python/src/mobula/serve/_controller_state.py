@@ -70,6 +70,8 @@ class Deployment:
     lost: int = _volatile(0)  # replicas that died or were unhealthy
     retry_at: float = _volatile(0.0)
     crowded_since: float | None = _volatile(None)  # since when a replica has been waiting for resources
+    growing_since: float | None = _volatile(None)  # set instead of crowded_since if the autoscaler can add a node for the replica
+    launch_failure: str = _volatile("")  # why the autoscaler cannot add that node at present
 
 
 @dataclass

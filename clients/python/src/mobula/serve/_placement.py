@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from mobula._calls.labels import matches
@@ -25,6 +25,7 @@ class Node:
     labels: Mapping[str, str] = field(default_factory=dict)
     head: bool = False
     draining: bool = False
+    removable: bool = False  # by the autoscaler, when it is idle
 
 
 def fits(demand: Mapping[str, float], resources: Mapping[str, float]) -> bool:
@@ -86,11 +87,15 @@ def rank_of(replica: Replica, siblings: Iterable[Replica]) -> ReplicaRank:
     return ReplicaRank(replica.rank, list(dict.fromkeys(in_order)).index(replica.node), before)
 
 
-def proxy_nodes(settings: Settings, nodes: Mapping[str, Node]) -> list[str]:
-    """Returns the nodes that should have a proxy, the preferred one first. A single proxy stays on its node for as long as that is possible."""
+def proxy_nodes(settings: Settings, nodes: Mapping[str, Node], with_replicas: Collection[str] = ()) -> list[str]:
+    """Returns the nodes that should have a proxy, the preferred one first. A single proxy stays on its node for as long as that is possible.
+
+    A removable node has a proxy only while it has replicas, because the proxy would keep it from becoming idle.
+    """
     if settings.http.host is None:
         return []
     location = settings.http.location
     usable = [node for node in nodes.values() if not node.draining and (node.head or location != ProxyLocation.HeadOnly)]
+    usable = [node for node in usable if not node.removable or node.id in with_replicas]
     ordered = [node.id for node in sorted(usable, key=lambda node: (node.id != settings.node, not node.head, node.id))]
     return ordered if location == ProxyLocation.EveryNode else ordered[:1]

@@ -58,7 +58,7 @@ class ProxySet:
     def decide(self, now: float) -> None:
         """Adds the missing proxies to the state, and marks those that must stop."""
         state = self._state
-        wanted = [] if state.closing and not state.apps else proxy_nodes(state.settings, self._nodes)
+        wanted = [] if state.closing and not state.apps else proxy_nodes(state.settings, self._nodes, {r.node for r in state.replicas.values()})
         if wanted and wanted[0] != state.settings.node:
             state.settings = dataclasses.replace(state.settings, node=wanted[0])
         for node in wanted if state.started else wanted[:1]:  # The first proxy gets the port if several nodes share a machine.
@@ -66,6 +66,9 @@ class ProxySet:
                 name = state.proxies[node] = _actors.PROXY + secrets.token_hex(4)
                 self._proxies[node] = _Proxy(name, adopted=False)
         for node, proxy in self._proxies.items():
+            if node in wanted and proxy.draining_since is not None and not proxy.stopping:  # Its node has a replica again.
+                proxy.draining_since = None
+                proxy.due.set()
             if node in wanted or proxy.stopping:
                 continue
             if node in self._nodes and not state.closing:

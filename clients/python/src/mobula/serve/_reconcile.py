@@ -18,7 +18,12 @@ class Decision:
 
     start: list[Replica] = field(default_factory=list)  # without ids
     stop: list[Replica] = field(default_factory=list)
-    crowded: bool = False  # whether a replica lacks resources
+    lacking: int = 0  # how many replicas lack resources
+
+    @property
+    def crowded(self) -> bool:
+        """Whether a replica lacks resources."""
+        return self.lacking > 0
 
 
 def is_current(replica: Replica, deployment: Deployment, nodes: Mapping[str, Node]) -> bool:
@@ -31,11 +36,11 @@ def _is_draining(replica: Replica, nodes: Mapping[str, Node]) -> bool:
     return replica.node in nodes and nodes[replica.node].draining
 
 
-def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mapping[str, Node], now: float) -> Decision:
+def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mapping[str, Node], now: float, *, may_grow: bool = False) -> Decision:
     """Returns the next steps towards one running replica of the target version for each rank. ``replicas`` are those of all deployments.
 
     A running replica that is outdated or is on a draining node stops only when its replacement is ready. If the replacement lacks resources, one
-    outdated replica at a time stops first.
+    outdated replica at a time stops first, unless ``may_grow`` says that the autoscaler can add a node for it.
     """
     spec, decision = deployment.spec, Decision()
     own = [r for r in replicas if r.key == spec.key]
@@ -53,14 +58,14 @@ def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mappin
     for rank in missing if now >= deployment.retry_at else ():
         node = "" if spec.config.placement_group_bundles else choose_node(spec, nodes.values(), [*replicas, *decision.start])
         if node is None:
-            decision.crowded = True
+            decision.lacking = len(missing) - len(decision.start)
             break
         decision.start.append(Replica("", spec.key, spec.version, rank, node, dict(spec.demand()), spec.config.graceful_shutdown_timeout_s))
 
     for replica in (r for r in current if r.waiting):
-        decision.crowded = True
+        decision.lacking += 1
         if replica.node and choose_node(spec, nodes.values(), [*replicas, *decision.start], may_wait=False) not in (None, replica.node):
             decision.stop.append(replica)  # Its replacement starts on the node that has become free.
-    if decision.crowded and not decision.stop and not decision.start and all(r.phase != Phase.STOPPING for r in own):
+    if decision.crowded and not may_grow and not decision.stop and not decision.start and all(r.phase != Phase.STOPPING for r in own):
         decision.stop = [r for r in outgoing if not _is_draining(r, nodes)][:1]
     return decision

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import mobula
 from mobula._calls.labels import matches
 from mobula._calls.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
-from mobula._program.cluster import available_resources_per_node, total_resources_per_node
-from mobula._program.context import ACCELERATORS
+from mobula._program.capacity import Capacity, Machine, total
+from mobula._program.cluster import available_resources_per_node
+from mobula._program.node_demand import Need, NodeDemand, other_nodes
 from mobula.air import ScalingConfig
 from mobula.train import _deadline
 from mobula.train._errors import TrainingFailedError
@@ -54,19 +56,18 @@ class Demand:
         return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy, selectors)
 
     def _fit(self, nodes: Iterable[Mapping[str, float]]) -> int:
-        counts = [min(_times(name, node.get(name, 0), amount) for name, amount in self.each.items()) for node in nodes]
+        counts = [Machine(node).room(self.each) for node in nodes]
         if self.strategy == "STRICT_PACK":
             return max(counts, default=0)
         return sum(map(bool, counts)) if self.strategy == "STRICT_SPREAD" else sum(counts)
 
-    def _room(self, nodes: Mapping[str, Mapping[str, float]], running: int = 0) -> int:
+    def _room(self, nodes: Sequence[Machine], running: int = 0) -> int:
         """Returns how many workers after the running ones fit into the resources of the nodes. It may be too high if different selectors overlap."""
-        most = self._fit(nodes.values())
-        labels = {node["NodeID"]: node["Labels"] for node in mobula.nodes()} if self.selectors else {}
+        most = self._fit(node.resources for node in nodes)
         left: dict[frozenset[tuple[str, str]], int] = {}
         for count, selector in enumerate(self.selectors[running : running + most]):
             if (key := frozenset(selector.items())) not in left:
-                left[key] = self._fit(resources for node, resources in nodes.items() if matches(selector, labels.get(node, {})))
+                left[key] = self._fit(node.resources for node in nodes if matches(selector, node.labels))
             if not left[key]:
                 return count
             left[key] -= 1
@@ -74,17 +75,37 @@ class Demand:
 
     def capacity(self) -> int:
         """Returns how many workers the nodes could hold if they did nothing else."""
-        return self._room(total_resources_per_node())
+        return self._room(Capacity.read().present)
 
     def size_beside(self, running: int) -> int:
         """Returns the size that a group should have now, if so many of its workers hold their resources already."""
-        return max(self.least, min(self.most, self.capacity(), running + self._room(available_resources_per_node(), running)))
+        labels = {node["NodeID"]: node["Labels"] for node in mobula.nodes()} if self.selectors else {}
+        free = [Machine(resources, labels.get(node, {})) for node, resources in available_resources_per_node().items()]
+        return max(self.least, min(self.most, self.capacity(), running + self._room(free, running)))
 
     def check(self) -> None:
-        """Raises TrainingFailedError if the nodes could never hold the workers."""
-        if (capacity := self.capacity()) < self.least:
-            total = self._amounts(mobula.cluster_resources())
-            raise TrainingFailedError(f"the training needs {self._workers()}; the cluster has {total}, with room for {capacity}")
+        """Raises TrainingFailedError if the nodes could never hold the workers, even with those that the autoscaler can add."""
+        capacity = Capacity.read()
+        if (room := self._room(capacity.possible)) < self.least:
+            there = self._amounts(total(capacity.possible))
+            raise TrainingFailedError(f"the training needs {self._workers()}; the cluster has {there}, with room for {room}{capacity.at_most}")
+
+    def further(self, node_ids: Sequence[str]) -> list[Need]:
+        """Returns what a group needs to reach its greatest size, given the node of each of its workers."""
+        if self.strategy == "STRICT_PACK":  # Another node cannot add workers to it.
+            return []
+        apart = other_nodes(node_ids) if self.strategy == "STRICT_SPREAD" else {}
+        if self.selectors:
+            return [Need([self.each], len(list(same)), [apart | selector]) for selector, same in itertools.groupby(self.selectors[len(node_ids) :])]
+        return [Need([self.each], self.most - len(node_ids), [apart])]
+
+    def _await_nodes(self, deadline: _deadline.Deadline) -> None:
+        def must_wait(capacity: Capacity) -> bool:
+            if lacking := self._room(capacity.present) < self.least <= self._room(capacity.possible):
+                deadline.check(f"nodes with {self._workers()}")
+            return lacking
+
+        NodeDemand("train").wait([Need([self.each] * self.least, 1, self.selectors[: self.least], self.strategy)], must_wait)
 
     def _amounts(self, resources: Mapping[str, float]) -> str:
         return " and ".join(f"{resources.get(name, 0):g} {name}" for name in self.each)
@@ -99,6 +120,7 @@ class Demand:
     def reserve(self, size: int) -> Iterator[Reservation]:
         """Holds resources for so many workers; if they are not free, for as many as there is room for within the bounds."""
         deadline = _deadline.Deadline(_deadline.START, quiet_s=5)
+        self._await_nodes(deadline)
         while True:
             group = placement_group([dict(self.each)] * size, self.strategy, bundle_label_selector=list(self.selectors[:size]))
             try:
@@ -111,13 +133,6 @@ class Demand:
             finally:
                 if mobula.is_initialized():
                     remove_placement_group(group)
-
-
-def _times(resource: str, room: float, amount: float) -> int:
-    """Returns how many times an amount fits on a node. A fraction of an accelerator must be on one device."""
-    if resource in ACCELERATORS and amount < 1:
-        return int(room) * int(1 / amount + 1e-9) + int(room % 1 / amount + 1e-9)
-    return int(room / amount + 1e-9)
 
 
 def _is_placed(group: PlacementGroup) -> bool:

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import mobula
 from mobula._annotations import read_signature
+from mobula._program.capacity import Capacity
+from mobula._program.node_demand import NodeDemand
 from mobula._session.status import Document, StatusPublisher
 from mobula.air import Checkpoint, Context
 from mobula.air._location import Location
@@ -62,6 +64,7 @@ class Run:
         self._function = mobula.put(WritableCopy(partial(_call, trainer.train_loop_per_worker, trainer.train_loop_config, trainer.backend_config)))
         self._size = demand.size_beside(0)
         self._looked = 0.0  # when the group last looked for room
+        self._nodes = NodeDemand("train")
         self._returned: object = None
         self._failures = self._reports = 0
         self._latest: Document = {}  # the metrics and the checkpoint that were last reported
@@ -110,12 +113,17 @@ class Run:
             group = stack.enter_context(WorkerGroup.start(reservation, trainer.backend_config, self._context, self._config.worker_runtime_env))
             shards = trainer.dataset_config.shards(trainer.datasets, self._size, group.workers, group.node_ids)
             events = gather([worker.begin.remote(self._function, checkpoint, own) for worker, own in zip(group.workers, shards, strict=True)])
+            further = self._demand.further(group.node_ids) if self._size < self._demand.most else []
             answer: object
             while (kind := _common_kind(events)) != "the end":
                 if kind == "report":
                     row, answer = self._report(group, [event.value for event in events])
                     if self._should_stop(row):
                         return True
+                    if answer and further:  # A training without checkpoints never grows, so it asks for no further nodes.
+                        stack.enter_context(self._nodes.renewed())
+                        self._nodes.state(further, Capacity.read())
+                        further = []
                     if answer and self._grow():
                         return False
                 else:

@@ -9,11 +9,13 @@ import contextlib
 import functools
 import math
 import time
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 import mobula
+from mobula._program.capacity import Capacity, Machine, total
+from mobula._program.node_demand import COUNT_MAX, Need, NodeDemand
 from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
 from mobula.tune._errors import TuneError
@@ -71,6 +73,19 @@ def _amounts(names: Mapping[str, float], amounts: Mapping[str, float]) -> str:
     return " and ".join(f"{amounts.get(name, 0):g} {name}" for name in names)
 
 
+def _obstacle(resources: PlacementGroupFactory, nodes: Sequence[Machine]) -> str:
+    """Says why a trial would not fit on some nodes alone, or returns an empty string."""
+    needed = resources.required_resources
+    if not _fits(needed, there := total(nodes)):
+        return f"a trial needs {_amounts(needed, needed)}, but {'this node' if len(nodes) == 1 else 'the cluster'} has {_amounts(needed, there)}"
+    for bundle in [needed] if resources.strategy == "STRICT_PACK" else resources.bundles:
+        if not any(_fits(bundle, node.resources) for node in nodes):
+            return f"a trial needs {_amounts(bundle, bundle)} on one node, but no node has that much"
+    if resources.strategy == "STRICT_SPREAD" and len(resources.bundles) > len(nodes):
+        return f"a trial needs {len(resources.bundles)} nodes, but the cluster has {len(nodes)}"
+    return ""
+
+
 class Pool:
     """Starts processes while the cluster has room for them, and runs the generators that work with them."""
 
@@ -79,7 +94,10 @@ class Pool:
         self._processes: set[Process] = set()
         self._held: dict[str, float] = {}
         self._calls: dict[mobula.ObjectRef[Any], tuple[Process, Steps]] = {}
-        self._nodes: list[Mapping[str, float]] = []
+        self._capacity = Capacity([], {})
+        self._demand = NodeDemand("tune")
+        self.refused: PlacementGroupFactory | None = None
+        """What a trial needed that has found no room since the last call of `ask_for_nodes`."""
         self._listed = -math.inf
 
     @property
@@ -87,26 +105,35 @@ class Pool:
         """Whether any call is being waited for."""
         return bool(self._calls)
 
-    def has_room(self, resources: PlacementGroupFactory) -> bool:
-        """Reports whether a trial fits beside those that run. Raises TuneError if it would not fit alone."""
+    def ask_for_nodes(self, waiting: float) -> None:
+        """Reads the nodes, and tells the autoscaler how many of the waiting trials they cannot hold. It precedes each search for room."""
         if time.monotonic() - self._listed > _NODES_S:
-            self._nodes, self._listed = [node["Resources"] for node in mobula.nodes() if node["Alive"]], time.monotonic()
-        needed = resources.required_resources
-        total = {name: sum(node.get(name, 0) for node in self._nodes) for name in (*needed, "CPU")}
-        self._check(resources, total)
-        most = self._most or (math.inf if needed else max(1, total["CPU"]) * _WEIGHTLESS_PER_CPU)
-        return len(self._processes) < most and _fits({name: amount + self._held.get(name, 0) for name, amount in needed.items()}, total)
+            self._capacity, self._listed = Capacity.read(), time.monotonic()
+            needs = []
+            if (trial := self.refused) is not None:
+                count = int(min(waiting, self._room(trial, self._capacity.possible))) - self._room(trial, self._capacity.present)
+                needs.append(Need(trial.bundles, count, trial.bundle_label_selector or (), trial.strategy))
+            self._demand.state(needs, self._capacity)
+        self.refused = None
 
-    def _check(self, resources: PlacementGroupFactory, total: Mapping[str, float]) -> None:
-        needed = resources.required_resources
-        if not _fits(needed, total):
-            where = "this node" if len(self._nodes) == 1 else "the cluster"
-            raise TuneError(f"a trial needs {_amounts(needed, needed)}, but {where} has {_amounts(needed, total)}")
-        for bundle in [needed] if resources.strategy == "STRICT_PACK" else resources.bundles:
-            if not any(_fits(bundle, node) for node in self._nodes):
-                raise TuneError(f"a trial needs {_amounts(bundle, bundle)} on one node, but no node has that much")
-        if resources.strategy == "STRICT_SPREAD" and len(resources.bundles) > len(self._nodes):
-            raise TuneError(f"a trial needs {len(resources.bundles)} nodes, but the cluster has {len(self._nodes)}")
+    def has_room(self, resources: PlacementGroupFactory) -> bool:
+        """Reports whether a trial fits beside those that run. Raises TuneError if it would not fit alone, even on nodes that can be added."""
+        capacity = self._capacity
+        if self._room(resources, capacity.present) > 0:
+            return True
+        if _obstacle(resources, capacity.present) and (obstacle := _obstacle(resources, capacity.possible)):
+            raise TuneError(obstacle + capacity.at_most)
+        self.refused = resources
+        return False
+
+    def _room(self, resources: PlacementGroupFactory, nodes: Sequence[Machine]) -> int:
+        """Returns how many more trials may run on some nodes."""
+        if _obstacle(resources, nodes):
+            return 0
+        needed, there = resources.required_resources, total(nodes)
+        most = self._most or (COUNT_MAX if needed else math.ceil(max(1, there.get("CPU", 0)) * _WEIGHTLESS_PER_CPU))
+        fitting = (int((there.get(name, 0) + _SLACK - self._held.get(name, 0)) / amount) for name, amount in needed.items())
+        return max(0, min([most - len(self._processes), *fitting]))
 
     def open(self, resources: PlacementGroupFactory) -> Process:
         """Starts a process. One that has bundles beside its own gets a placement group, in which its tasks and actors run too."""
@@ -163,6 +190,7 @@ class Pool:
 
     def close(self) -> None:
         """Kills what still runs."""
+        self._demand.withdraw()
         for process in list(self._processes):
             with contextlib.suppress(RayError):  # the node is gone, and the process with it
                 process.kill()

@@ -187,6 +187,9 @@ class Runner:
         self._pool.close()
 
     def _idle(self) -> None:
+        if self._pool.refused is not None:  # The trial waits for the autoscaler.
+            self._active_at = time.monotonic()
+            time.sleep(_TURN_S)
         if time.monotonic() - self._active_at > _STALL_S:
             who = f"the scheduler starts none of {len(self._live)} waiting trials" if self._live else "the searcher suggests nothing"
             raise TuneError(f"no trial has run for {_STALL_S:.0f} s: {who}")
@@ -195,6 +198,8 @@ class Runner:
 
     def _fill(self) -> None:
         """Starts trials until there is no room, or nothing to start."""
+        unmade = math.inf if self._generator.total is None else self._generator.total - self._generator.made
+        self._pool.ask_for_nodes(unmade + len(self._live) - len(self._runs))
         while self._interrupted and (self._interrupted[0].is_finished() or self._launch(self._interrupted[0])):
             del self._interrupted[0]
         while not self._interrupted:

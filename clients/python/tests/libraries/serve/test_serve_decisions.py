@@ -232,3 +232,14 @@ def test_a_state_with_bundle_selectors_has_the_second_format():
 def test_the_first_format_of_stored_values_is_read():
     header = "02" + "00000000" + "00000001" + "0000000000000019"
     assert _store.decode_value(bytes.fromhex(header + "8005950e000000000000007d948c057072696365944b02732e")) == {"price": 2}
+
+
+def test_an_outdated_replica_keeps_serving_while_a_node_is_added_for_its_replacement():
+    decision = reconcile(Deployment(spec(), "launcher", 1), [replica(0, "a", "old")], {"a": node("a", 1)}, 0, may_grow=True)
+    assert (decision.lacking, decision.stop) == (1, [])
+
+
+def test_a_removable_node_has_a_proxy_only_while_it_has_replicas():
+    settings = Settings(HTTPOptions(location="EveryNode"), None, "", "a", True)
+    nodes = {"a": A, "b": node("b", removable=True), "c": node("c", removable=True)}
+    assert proxy_nodes(settings, nodes, {"c"}) == ["a", "c"]

@@ -7,14 +7,14 @@ import logging
 import math
 import sys
 import time
-from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula._session.process import process, session
 from mobula._session.status import StatusPublisher
-from mobula.data._engine.compute import Compute, TaskPoolStrategy
+from mobula.data._engine.compute import Compute
+from mobula.data._engine.growth import Growth
 from mobula.data._engine.progress import INTERVAL_S, ProgressBar
 from mobula.data._engine.stats import RunStats
 from mobula.data._engine.task import Step
@@ -32,6 +32,8 @@ _STORE_SHARE = 4
 _BLOCK_BYTES_MIN = 256 << 10
 """Well above the 100 KiB up to which a value is kept in the node's own memory, from where it cannot move to disk."""
 _PATIENCE_S = 60.0
+_PLANNED_WIDTH_MAX = 64
+"""Input is divided for at most this many workers on nodes that have not joined, so that a small dataset does not get tiny blocks."""
 
 
 class Run:
@@ -39,14 +41,14 @@ class Run:
 
     Attributes:
         cpus: how many CPUs it may keep busy.
-        widest: the most tasks or actors that one of its stages has at a time.
+        widest: the most tasks or actors that one of its stages is expected to have at a time.
         block_bytes: the size of blocks, such that the budget has room for four of them for each CPU.
         stages: those that have begun and not ended.
         status: publishes its figures for the dashboard.
     """
 
     def __init__(self, context: DataContext, operators: Sequence[tuple[str, Compute]] = ()) -> None:
-        """Looks at the cluster. Raises ValueError if the operators can never run on it."""
+        """Waits until the cluster has nodes for the operators. Raises ValueError if it can never have them."""
         self._session = session()
         self._context = context
         self._began = time.monotonic()
@@ -54,69 +56,33 @@ class Run:
         self._warned = False
         self._bar = ProgressBar.on(sys.stderr) if context.enable_progress_bars else None
         self.stages: list[Stage] = []
-        self._nodes: list[dict[str, float]] = [node["Resources"] for node in mobula.nodes() if node["Alive"]]
-        self._total = {name: sum(node.get(name, 0) for node in self._nodes) for name in {name for node in self._nodes for name in node}}
-        self._check(operators)
-
-        limits, excluded = context.execution_options.resource_limits, context.execution_options.exclude_resources
-        self._usable = dict(self._total)
-        for name, limit, less in ("CPU", limits.cpu, excluded.cpu), ("GPU", limits.gpu, excluded.gpu), ("memory", limits.memory, excluded.memory):
-            self._usable[name] = min(self._total.get(name, 0) - (less or 0), math.inf if limit is None else limit)
-        self.cpus = max(1, int(self._usable["CPU"]))
-        stores = self._session.limits.store_bytes * len(self._nodes) - (excluded.object_store_memory or 0)
-        self.stats = RunStats(int(min(stores / _STORE_SHARE, limits.object_store_memory or math.inf)))
+        self._growth = growth = Growth(context, operators)
+        self.cpus = growth.present.cpus
+        self.stats = RunStats(self._budget_bytes())
         self.status = StatusPublisher("data", self.stats.describe, rows="operators")
         fitting = max(_BLOCK_BYTES_MIN, self.stats.budget_bytes // (4 * self.cpus))
         self.block_bytes = min(fitting, int(context.target_max_block_size or fitting))
 
-        self._operators = operators
-        self.widest = max([self.cpus, *(self.width(compute) for _, compute in operators)])
-        pooled = sum(compute.needs().get("CPU", 0) * self.width(compute) for _, compute in operators if compute.pool)
+        self.widest = max([self.cpus, min(growth.possible.cpus, _PLANNED_WIDTH_MAX), *(self.width(compute) for _, compute in operators)])
+        pooled = sum(compute.needs().get("CPU", 0) * growth.possible.width(compute) for _, compute in operators if compute.pool)
         # Actors, of this run or of a trainer, may hold every CPU and wait for blocks. Then tasks do without one.
-        self._cpus_taken = mobula.available_resources().get("CPU", 0) - pooled < len(self._nodes)
+        self._cpus_taken = mobula.available_resources().get("CPU", 0) - pooled < len(growth.capacity.present)
 
-    def _check(self, operators: Sequence[tuple[str, Compute]]) -> None:
-        held: Counter[str] = Counter()
-        for name, compute in sorted(operators, key=lambda operator: not operator[1].pool):
-            needs = compute.needs()
-            if not any(all(node.get(resource, 0) >= amount for resource, amount in needs.items()) for node in self._nodes):
-                raise ValueError(f"{name} asks for {needs}, which no node of the cluster has")
-            for resource, amount in needs.items():
-                if held[resource] + amount > self._total[resource] + 1e-9:
-                    raise ValueError(
-                        f"{name} asks for {amount:g} {resource}, but actors of the same dataset hold {held[resource]:g} of the cluster's "
-                        f"{self._total[resource]:g}: ask for less, or call materialize() between the operators"
-                    )
-            if compute.pool:
-                held.update(needs)
+    def _budget_bytes(self) -> int:
+        options = self._context.execution_options
+        stores = self._session.limits.store_bytes * len(self._growth.capacity.present) - (options.exclude_resources.object_store_memory or 0)
+        return int(min(stores / _STORE_SHARE, options.resource_limits.object_store_memory or math.inf))
 
     def width(self, compute: Compute) -> int:
-        """Returns the most tasks or actors that a stage has at a time."""
-        strategy, needs = compute.strategy, compute.needs()
-        asked = strategy.size if isinstance(strategy, TaskPoolStrategy) else strategy.max_size
-        fitting = [int(self._room(compute, resource) / amount + 1e-9) for resource, amount in needs.items()]
-        limits = [*fitting, asked] if asked else fitting or [self.cpus]
-        return max(1, min(limits))
-
-    def _room(self, compute: Compute, resource: str) -> float:
-        """Returns how much of a resource a stage may use. Actors keep what they have, so pools share what is left once all can run."""
-        users = [other for _, other in self._operators if resource in other.needs()]
-        if not compute.pool or len(users) <= 1:
-            return self._usable[resource]
-        task = max((other.needs()[resource] for other in users if not other.pool), default=0)
-        pools = [(other.needs()[resource], other.pool) for other in users if other.pool]
-        own = compute.needs()[resource]
-        spare = self._usable[resource] - task - sum(amount * pool.min_size for amount, pool in pools)
-        if spare >= 0:
-            return own * compute.pool.min_size + spare / max(1, sum(pool.max_size != pool.min_size for _, pool in pools))
-        return own + (self._usable[resource] - task - sum(amount for amount, _ in pools)) / len(pools)
+        """Returns the most tasks or actors that a stage is expected to have at a time."""
+        return max(self._growth.present.width(compute), min(self._growth.possible.width(compute), _PLANNED_WIDTH_MAX))
 
     def workers(self, name: str, steps: Sequence[Step], compute: Compute) -> Workers:
         """Returns the workers of a stage."""
-        width = self.width(compute)
+        width, most = self._growth.present.width(compute), self._growth.possible.width(compute)
         if compute.pool:
-            if width < compute.pool.min_size:
-                logger.warning("%s runs in %d actors, not %d: there is no room for more with %s", name, width, compute.pool.min_size, compute.needs())
+            if most < compute.pool.min_size:
+                logger.warning("%s runs in %d actors, not %d: there is no room for more with %s", name, most, compute.pool.min_size, compute.needs())
             return Pool(steps, compute.options, compute.pool, width)
         # To name a strategy also keeps the tasks out of a placement group in which the reader runs.
         defaults = {"num_cpus": 0, "scheduling_strategy": "SPREAD"} if self._cpus_taken else {"scheduling_strategy": "DEFAULT"}
@@ -126,11 +92,14 @@ class Run:
         """Returns how much each stage may hold."""
         return self.stats.budget_bytes // max(1, len(self.stages))
 
-    def wait(self, waiting: Stage, also: list[Any]) -> None:
-        """Waits until a task of any stage has something that its stage would take, or one of some refs is ready, and has it taken."""
+    def wait(self, waiting: Stage, blocked: bool) -> None:
+        """Waits until a task of any stage has something that its stage would take, and has it taken.
+
+        If the waiting stage is ``blocked``, it has input for which no worker is free. The wait then also ends when it gets another worker.
+        """
         self.status.changed()
-        awaited = [stream for stage in self.stages for stream in stage.awaited()] + also
-        if not self._arrives(awaited) and not self._warned:
+        awaited = [stream for stage in self.stages for stream in stage.awaited()] + (waiting.workers.awaited() if blocked else [])
+        if not self._arrives(awaited, waiting if blocked else None) and not self._warned:
             self._warned = True
             self.erase_progress()
             free = {name: amount for name, amount in mobula.available_resources().items() if name in ("CPU", *waiting.needs)}
@@ -139,14 +108,22 @@ class Run:
         for stage in self.stages:
             stage.collect()
 
-    def _arrives(self, awaited: list[Any]) -> bool:
-        """Reports whether one of some refs or streams becomes ready within the run's patience, and shows the progress meanwhile."""
-        if self._bar is None:
+    def _arrives(self, awaited: list[Any], blocked: Stage | None) -> bool:
+        """Reports whether a ref or a stream becomes ready or a stage grows within the run's patience, and shows the progress meanwhile."""
+        if self._bar is None and not self._growth.elastic:
             return bool(mobula.wait(awaited, timeout=_PATIENCE_S)[0])
         for _ in range(round(_PATIENCE_S / INTERVAL_S)):
-            running = {id(stage.stats) for stage in self.stages}
-            self._bar.draw([stats for stats in self.stats.stages if id(stats) in running])
-            if mobula.wait(awaited, timeout=INTERVAL_S)[0]:
+            if self._bar is not None:
+                running = {id(stage.stats) for stage in self.stages}
+                self._bar.draw([stats for stats in self.stats.stages if id(stats) in running])
+            began = time.monotonic()
+            ready = mobula.wait(awaited, timeout=INTERVAL_S)[0]
+            if blocked is not None:
+                blocked.blocked_s += time.monotonic() - began
+            if self._growth.update(self.stages, tasks_hold_cpus=not self._cpus_taken):
+                self.stats.budget_bytes = self._budget_bytes()
+                return True
+            if ready:
                 return True
         return False
 
@@ -175,6 +152,7 @@ class Run:
         self.erase_progress()
         while self.stages:
             self.stages[-1].close()
+        self._growth.close()
         for stage in self.stats.stages:
             stage.held_bytes = 0
         self.stats.wall_s = time.monotonic() - self._began

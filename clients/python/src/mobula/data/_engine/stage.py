@@ -55,13 +55,15 @@ class Stage:
     def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute) -> None:
         self.stats = StageStats(name)
         self.needs = compute.needs()
+        self.compute = compute
+        self.blocked_s = 0.0  # how long its input has recently waited for a free worker
         self._run = run
         self._tasks: deque[_Task] = deque()  # in order, until all their parts are handed on
         self._running: dict[Stream, _Task] = {}  # those that have not ended
         self._choices: dict[str, str] = {}
         # A task that pauses releases its CPU but keeps a GPU, say, for which a task of the next stage may wait.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
-        self._workers = run.workers(name, steps, compute)
+        self.workers = run.workers(name, steps, compute)
         run.stages.append(self)
 
     def parts(self, work: Iterator[Sequence[Work]]) -> Iterator[Part]:
@@ -75,29 +77,29 @@ class Stage:
             if wants_task and following is None:
                 following = next(work, None)  # which may wait for the stages before this one
                 exhausted = following is None
-            elif wants_task and following is not None and self._workers.has_room():
+            elif wants_task and following is not None and self.workers.has_room():
                 context = TaskContext(self.stats.tasks, self._run.block_bytes)
                 receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
                 self._tasks.append(_Task(following, context, receiver))
-                self._running[self._workers.start(following, context, Position())] = self._tasks[-1]
+                self._running[self.workers.start(following, context, Position())] = self._tasks[-1]
                 self.stats.tasks += 1
                 following = None
             elif self._tasks and self._tasks[0].parts:
                 self.stats.hold(-self._tasks[0].parts[0].nbytes)
                 yield self._tasks[0].parts.popleft()
             elif self._tasks or not exhausted:
-                self._run.wait(self, self._workers.awaited() if wants_task else [])
+                self._run.wait(self, blocked=wants_task)
             else:
                 return
 
     def _within_share(self) -> bool:
-        return self.stats.held_bytes < min(self._run.share_bytes(), 4 * self._workers.width * self._run.block_bytes)
+        return self.stats.held_bytes < min(self._run.share_bytes(), 4 * self.workers.width * self._run.block_bytes)
 
     def _wants_task(self) -> bool:
         if not self._tasks:
             return True
         ahead = _AHEAD_OF_READER if self._tasks[0].parts else _AHEAD_OF_STRAGGLER
-        return len(self._tasks) < ahead * self._workers.width and self._within_share()
+        return len(self._tasks) < ahead * self.workers.width and self._within_share()
 
     def _takes_from(self, task: _Task) -> bool:
         first = self._tasks[0]
@@ -126,7 +128,7 @@ class Stage:
         ref, receiver = next(stream, None), task.receiver
         if ref is None or ref is stream._generator_ref:
             del self._running[stream]
-            self._workers.ended(stream)
+            self.workers.ended(stream)
             if ref is None and not receiver.is_complete:  # a retry gave fewer items than the stream already had
                 self._resume(task)
                 return
@@ -141,7 +143,7 @@ class Stage:
             self._record(label)
         elif receiver.is_broken:
             del self._running[stream]
-            self._workers.abandon(stream)
+            self.workers.abandon(stream)
             self._resume(task)
 
     def _record(self, label: Label) -> None:
@@ -156,13 +158,13 @@ class Stage:
     def _resume(self, task: _Task) -> None:
         self.stats.hold(-task.receiver.held_bytes())
         task.is_resuming = True
-        self._running[self._workers.start(task.work, task.context, task.receiver.resume())] = task
+        self._running[self.workers.start(task.work, task.context, task.receiver.resume())] = task
 
     def close(self, *, at_once: bool = False) -> None:
         """Ends the stage's tasks and actors, and drops its blocks."""
         if self in self._run.stages:
             self._run.stages.remove(self)
             self._running.clear()
-            self._run.release(self._workers, at_once)
+            self._run.release(self.workers, at_once)
             self._tasks.clear()
             self.stats.held_bytes = 0

@@ -26,9 +26,14 @@ _ACTOR_DEFAULTS = {"num_cpus": 0, "max_restarts": 3, "max_task_retries": 3, "sch
 
 
 class Workers(Protocol):
-    """Starts tasks. ``width`` is the most that it ever has under way."""
+    """Starts tasks. ``size_max`` is the most tasks or actors that it has, and may be raised."""
 
-    width: int
+    size_max: int
+
+    @property
+    def width(self) -> int:
+        """The most tasks that it has under way."""
+        ...
 
     def has_room(self) -> bool:
         """Reports whether a task can be started now. It is asked only when there is work for one."""
@@ -72,12 +77,16 @@ class Tasks:
     """Workers that are tasks."""
 
     def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], width: int) -> None:
-        self.width = width
+        self.size_max = width
         self._steps = mobula.put(steps)
         plain = all(isinstance(value, str | int | float) for value in options.values())
         imports = slow_imports.predict(steps)
         self._function = _shared_remote_steps(imports, **options) if plain else _remote_steps(imports, options)
         self._running: set[Stream] = set()
+
+    @property
+    def width(self) -> int:
+        return self.size_max
 
     def has_room(self) -> bool:
         return len(self._running) < self.width
@@ -140,12 +149,15 @@ class Pool:
         self._class = remote(**{**_ACTOR_DEFAULTS, **options})(MapWorker)
         self._class._code.imports = slow_imports.predict(steps)
         self._steps = mobula.put(steps)
-        self._size_max = size_max
-        self._depth = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))
-        self.width = size_max * self._depth
+        self.size_max = size_max
+        self._depth: int = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))
         self._members: list[_Member] = []
         for _ in range(min(strategy.initial_size, size_max)):
             self._grow()
+
+    @property
+    def width(self) -> int:
+        return self.size_max * self._depth
 
     def _grow(self) -> None:
         handle = self._class.remote(self._steps)
@@ -160,7 +172,7 @@ class Pool:
                 mobula.get(member.preparing)
                 member.preparing = None
         if all(member.running for member in self._members):
-            for _ in range(min(len(self._members), self._size_max - len(self._members))):
+            for _ in range(min(len(self._members), self.size_max - len(self._members))):
                 self._grow()
         depth = 1 if self.awaited() else self._depth  # work is not queued at one actor while another is on its way
         return any(len(member.running) < depth for member in self._ready())

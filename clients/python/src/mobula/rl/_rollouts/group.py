@@ -10,6 +10,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import numpy as np
 
 import mobula
+from mobula._program.capacity import Capacity, Machine, total
+from mobula._program.cluster import available_resources_per_node
+from mobula._program.node_demand import Need, NodeDemand
 from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
 from mobula.rl._config import AlgorithmConfig
@@ -172,6 +175,7 @@ class EnvRunnerGroup:
             return self._actors
         config = self.config
         check_room([config])
+        _await_nodes(runner_resources(config), self.size)
         restarts = config.max_num_env_runner_restarts if config.restart_failed_env_runners else 0
         actors = mobula.remote(RunnerActor).options(
             num_cpus=config.num_cpus_per_env_runner,
@@ -220,17 +224,36 @@ class EnvRunnerGroup:
                     mobula.kill(actor)
 
 
+def _trial_resources() -> dict[str, float] | None:
+    """Returns the resources of the placement group that runners would be in, if there is one."""
+    group = mobula.util.get_current_placement_group()
+    if group is not None and mobula.get_runtime_context().should_capture_child_tasks_in_placement_group:
+        return PlacementGroupFactory(group.bundle_specs).required_resources
+    return None
+
+
+def _await_nodes(each: Mapping[str, float], count: int) -> None:
+    """Waits while some runners lack resources that the autoscaler can add."""
+
+    def must_wait(capacity: Capacity) -> bool:
+        addable = sum(node.room(each) for node in capacity.addable)
+        return addable > 0 and 0 < count - sum(Machine(free).room(each) for free in available_resources_per_node().values()) <= addable
+
+    if any(each.values()) and _trial_resources() is None:
+        NodeDemand("rl").wait([Need([each], count)], must_wait)
+
+
 def check_room(configs: Sequence[AlgorithmConfig]) -> None:
-    """Raises ValueError if the runners of these configurations need more than the cluster has, or the placement group that they would be in."""
+    """Raises ValueError if the runners of these configurations need more than the cluster can have, or than their placement group has."""
     runners = [runner_resources(config) for config in configs for _ in range(config.num_env_runners)]
     if not runners:
         return
     if not mobula.is_initialized():
         mobula.init(ignore_reinit_error=True)
-    place, room = "the cluster", mobula.cluster_resources()
-    group = mobula.util.get_current_placement_group()
-    if group is not None and mobula.get_runtime_context().should_capture_child_tasks_in_placement_group:
-        place, room = "this trial", PlacementGroupFactory(group.bundle_specs).required_resources
+    place, room = "this trial", _trial_resources()
+    if room is None:
+        capacity = Capacity.read()
+        place, room = f"the cluster{capacity.at_most}", total(capacity.possible)
     for name, needed in PlacementGroupFactory(runners).required_resources.items():
         if round(needed, 4) > room.get(name, 0):
             raise ValueError(
