@@ -50,8 +50,9 @@ func (s *service) listDetails(ctx context.Context) ([]submission.Details, error)
 		return nil, err
 	}
 	all, submitted := []submission.Details{}, make(map[string]bool)
+	queues := submission.Queues(records)
 	for _, r := range records {
-		if all = append(all, r.Details()); r.Driver != nil {
+		if all = append(all, r.DetailsIn(queues[r.Owner])); r.Driver != nil {
 			submitted[r.Driver.ID] = true
 		}
 	}
@@ -62,6 +63,17 @@ func (s *service) listDetails(ctx context.Context) ([]submission.Details, error)
 	})
 	slices.SortStableFunc(all, func(a, b submission.Details) int { return cmp.Compare(a.StartMS, b.StartMS) })
 	return all, err
+}
+
+// details describes one submission. Only for a queued submission of another owner does it read the other records.
+func (s *service) details(ctx context.Context, r submission.Record) (submission.Details, error) {
+	if !r.Queued() || r.Owner == s.self {
+		return r.DetailsIn(s.queue.places()), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	records, err := s.store.list(ctx)
+	return r.DetailsIn(submission.Queues(records)[r.Owner]), err
 }
 
 // driverDetails describes a job that was not submitted.

@@ -42,7 +42,7 @@ const (
 	supervisorsMax = 256
 	// finishedMax and finishedBytesMax limit the records of finished submissions in the cluster. The oldest are deleted.
 	finishedMax, finishedBytesMax = 1000, 16 << 20
-	// startTimeout is how long a submission may wait for its supervisor, unless envStartTimeout says otherwise.
+	// startTimeout is how long a submission may wait while no node could run it. envStartTimeout replaces it with a limit on the whole wait.
 	startTimeout    = 15 * time.Minute
 	envStartTimeout = "RAY_JOB_START_TIMEOUT_SECONDS"
 	// maintenanceInterval is how often an owner looks for stop requests from other nodes, and deletes old records.
@@ -72,15 +72,15 @@ func Opener(dir string) httproute.Open {
 
 // service owns the submissions that this node has accepted, and answers for those of all nodes.
 type service struct {
-	host         httproute.Host
-	log          *slog.Logger
-	self         submission.Owner
-	startDir     string
-	startTimeout time.Duration
-	store        *store
-	packages     *packageStore
-	node         mobulav1.NodeServiceClient
-	supervisors  chan struct{} // has an element for each supervisor
+	host     httproute.Host
+	log      *slog.Logger
+	self     submission.Owner
+	startDir string
+	waitMax  time.Duration // the value of envStartTimeout, or 0
+	store    *store
+	packages *packageStore
+	node     mobulav1.NodeServiceClient
+	queue    queue
 
 	running       context.Context // is canceled when the node stops
 	stop          context.CancelFunc
@@ -90,21 +90,22 @@ type service struct {
 
 	mu       sync.Mutex      // guards the fields below
 	runs     map[string]*run // by UID. A run is here from before its record exists until after its record is final.
+	arrivals uint64          // how many submissions have arrived
 	finished int             // how many submissions have finished since the last maintenance
 }
 
 func open(host httproute.Host, startDir string) (*service, error) {
 	s := &service{
-		host: host, log: host.Logger, self: ownerOf(host.Ref), startDir: startDir, startTimeout: startTimeout,
+		host: host, log: host.Logger, self: ownerOf(host.Ref), startDir: startDir,
 		store: newStore(host.Control), packages: newPackageStore(filepath.Join(host.Dir, "runtime", ".packages")),
-		node: mobulav1.NewNodeServiceClient(host.Conn), supervisors: make(chan struct{}, supervisorsMax), runs: make(map[string]*run),
+		node: mobulav1.NewNodeServiceClient(host.Conn), runs: make(map[string]*run),
 	}
 	if text := os.Getenv(envStartTimeout); text != "" {
 		seconds, err := strconv.ParseFloat(text, 64)
 		if valid := err == nil && seconds > 0 && seconds < 1e9; !valid {
 			return nil, fmt.Errorf("%s is %q, but must be a positive number of seconds", envStartTimeout, text)
 		}
-		s.startTimeout = time.Duration(seconds * float64(time.Second))
+		s.waitMax = max(1, time.Duration(seconds*float64(time.Second)))
 	}
 	s.running, s.stop = context.WithCancel(context.Background())
 	s.recording, s.stopRecording = context.WithCancel(context.Background())
@@ -127,6 +128,11 @@ func (s *service) Close() error {
 func (s *service) submit(request submission.Request) error {
 	r := newRun(s, submission.New(request, rand.Text(), s.self, time.Now().UnixMilli()))
 	s.mu.Lock()
+	s.arrivals++
+	arrival := s.arrivals
+	if request.HasDemand() || len(s.runs) >= supervisorsMax { // Any other submission starts at once, and saves the write of Placed.
+		r.record.Arrival = arrival
+	}
 	full := len(s.runs) >= unfinishedMax
 	if !full {
 		s.runs[r.record.UID] = r
@@ -142,6 +148,7 @@ func (s *service) submit(request submission.Request) error {
 		return err
 	}
 	r.openPackages()
+	r.entry = s.queue.add(request.Place(arrival))
 	s.background.Go(func() {
 		defer s.forget(r)
 		r.execute()
@@ -261,7 +268,7 @@ func (s *service) maintain() {
 		s.finished = 0
 		s.mu.Unlock()
 		ctx, cancel := context.WithTimeout(s.running, callTimeout)
-		err := s.findStopRequests(ctx, runs)
+		err := errors.Join(s.findStopRequests(ctx, runs), s.expireInfeasible(ctx, runs, time.Now()))
 		if finished > 0 {
 			err = errors.Join(err, s.prune(ctx))
 		}

@@ -35,6 +35,9 @@ func (p *progress) close() {
 }
 
 func (p *progress) record(r *run) {
+	if r.record.Queued() {
+		r.recordEvent(submission.Placed{})
+	}
 	node, started := <-p.node
 	if !started {
 		return

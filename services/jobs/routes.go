@@ -161,7 +161,11 @@ func (s *service) serveDetails(w http.ResponseWriter, r *http.Request) error {
 	case driver != nil:
 		httproute.WriteJSON(w, http.StatusOK, driver)
 	default:
-		httproute.WriteJSON(w, http.StatusOK, visible(r, stored.Details()))
+		d, err := s.details(r.Context(), stored.Record)
+		if err != nil {
+			return err
+		}
+		httproute.WriteJSON(w, http.StatusOK, visible(r, d))
 	}
 	return nil
 }

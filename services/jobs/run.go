@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"math"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -46,7 +47,12 @@ type run struct {
 	requestStop context.CancelFunc
 	grace       atomic.Int64 // the entrypoint's time to exit after a stop, once it has started
 
-	seenRevision uint64 // the revision that findStopRequests has read last; only it uses the field
+	entry   *entry          // its place in the queue
+	pending context.Context // is canceled by giveUp and by requestStop. That has no effect once the supervisor has its packages.
+	giveUp  context.CancelCauseFunc
+
+	lastFeasible time.Time // when expireInfeasible has last seen a node that is large enough; only it uses the field
+	seenRevision uint64    // the revision that findStopRequests has read last; only it uses the field
 
 	packages   map[string]*os.File // by name. An open file stays readable when its package expires.
 	packageErr error
@@ -56,6 +62,7 @@ type run struct {
 func newRun(s *service, record submission.Record) *run {
 	r := &run{service: s, record: record, done: make(chan struct{}), packages: make(map[string]*os.File)}
 	r.stopping, r.requestStop = context.WithCancel(context.Background())
+	r.pending, r.giveUp = context.WithCancelCause(r.stopping)
 	return r
 }
 
@@ -84,6 +91,7 @@ func (r *run) execute() {
 	s := r.service
 	r.output = newLogWriter(s.host.CreateLog(logName(r.record)))
 	end := r.supervise()
+	s.queue.remove(r.entry)
 	r.closePackages()
 	if err := r.output.close(); err != nil {
 		s.log.Warn("the log of a submission is incomplete", "submission", r.record.ID(), "error", err)
@@ -117,53 +125,80 @@ func (r *run) aborted(errorType submission.ErrorType, format string, args ...any
 	return submission.Aborted{AtMS: time.Now().UnixMilli(), Type: errorType, Message: strings.ToValidUTF8(message[:min(len(message), messageBytesMax)], "")}
 }
 
-// supervise starts a supervisor, follows it, and returns the final event.
+// supervise waits in the queue, runs the submission, and returns the final event.
 func (r *run) supervise() submission.Event {
 	s := r.service
 	if r.packageErr != nil {
 		return r.aborted(submission.SetupFailure, "runtime_env setup failed: %v", r.packageErr)
 	}
-	pending, cancel := context.WithTimeout(s.running, s.startTimeout)
-	defer cancel()
-	defer context.AfterFunc(r.stopping, cancel)()
-	notStarted := func(err error) submission.Event {
-		if errors.Is(pending.Err(), context.DeadlineExceeded) {
-			return r.aborted(submission.StartTimeout, "The job did not start within %v. No node may have its resources and labels free.", s.startTimeout)
+	defer context.AfterFunc(s.running, func() { r.giveUp(nil) })()
+	if s.waitMax > 0 {
+		defer r.giveUpAfter(s.waitMax).Stop()
+	}
+	for {
+		select {
+		case <-r.pending.Done():
+			return r.notStarted(r.pending.Err())
+		case turn := <-r.entry.turns:
+			if end := r.takeTurn(turn); end != nil {
+				return end
+			}
 		}
-		return r.aborted(submission.StartFailure, "The job could not be started: %v", err)
 	}
-	select {
-	case s.supervisors <- struct{}{}:
-		defer func() { <-s.supervisors }()
-	case <-pending.Done():
-		return notStarted(pending.Err())
+}
+
+// giveUpAfter fails the submission unless its supervisor has started within a time.
+func (r *run) giveUpAfter(limit time.Duration) *time.Timer {
+	return time.AfterFunc(limit, func() {
+		r.giveUp(timeoutError(fmt.Sprintf("The job did not start within %v. No node may have its resources and labels free.", limit)))
+	})
+}
+
+// notStarted returns the event for a run whose supervisor has not started.
+func (r *run) notStarted(err error) submission.Event {
+	if timeout, ok := errors.AsType[timeoutError](context.Cause(r.pending)); ok {
+		return r.aborted(submission.StartTimeout, "%v", timeout)
 	}
+	return r.aborted(submission.StartFailure, "The job could not be started: %v", err)
+}
+
+// takeTurn starts a supervisor, follows it, and returns the final event. If the turn is lost first, nothing has run, and it returns nil.
+func (r *run) takeTurn(turn context.Context) submission.Event {
+	s := r.service
 	tokenID, token, err := s.host.Tokens.Issue(httproute.Submit, "submission "+r.record.ID())
 	if err != nil {
-		return notStarted(err)
+		return r.notStarted(err)
 	}
 	defer s.host.Tokens.Release(tokenID)
-	session, closeSession, err := r.connect(pending)
+	session, closeSession, err := r.connect()
 	if err != nil {
-		return notStarted(err)
+		return r.notStarted(err)
 	}
 	defer closeSession() // This kills the supervisor, and whatever it has left.
 	starting, cancelStart := context.WithCancel(session)
 	defer cancelStart()
-	defer context.AfterFunc(pending, cancelStart)()
+	defer context.AfterFunc(r.pending, cancelStart)()
+	defer context.AfterFunc(turn, cancelStart)()
 	actor := supervisor.Create(session, r.spec(starting, token), placement(r.record)...)
-	if err := actor.WaitReady(starting); err != nil {
-		return notStarted(err)
+	if err := actor.WaitReady(starting); err != nil && turn.Err() == nil {
+		return r.notStarted(err)
 	}
-	if err := r.sendPackages(starting, actor); err != nil {
-		return notStarted(err)
+	if !s.queue.claim(turn, r.entry) {
+		return nil
+	}
+	sending, cancel := context.WithTimeout(starting, max(startTimeout, s.waitMax))
+	defer cancel()
+	if err := r.sendPackages(sending, actor); err != nil {
+		return r.notStarted(err)
 	}
 	return r.follow(session, actor)
 }
 
 // connect opens the session of the supervisor's job. The HTTP port opens shortly before the node accepts drivers, so it waits for that.
-func (r *run) connect(pending context.Context) (session context.Context, closeSession func(), err error) {
+func (r *run) connect() (session context.Context, closeSession func(), err error) {
 	supervisor.Register()
+	pending, cancel := context.WithTimeout(r.pending, startTimeout)
+	defer cancel()
 	for pause := backoff.New(retryFirst, retryMax); ; {
 		session, closeSession, err := mobula.Init(r.service.running,
 			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()), mobula.WithOutput(nil))
@@ -177,7 +212,7 @@ func (r *run) spec(ctx context.Context, token string) supervisor.Spec {
 	request := r.record.Request
 	spec := supervisor.Spec{
 		ID: r.record.ID(), Entrypoint: request.Entrypoint, Metadata: request.Metadata, Dir: r.service.startDir, Port: r.port(ctx),
-		Env: map[string]string{raytoken.Variable: token},
+		Env: map[string]string{raytoken.Variable: token, "MOBULA_PRIORITY": strconv.Itoa(request.Priority())},
 	}
 	spec.RuntimeEnv, _ = json.Marshal(request.RuntimeEnv) // It was decoded from JSON.
 	for _, name := range ownerVariables {

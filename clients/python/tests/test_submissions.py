@@ -190,6 +190,35 @@ def test_a_plain_driver_is_listed_and_has_no_log(client: JobSubmissionClient, he
     assert [head.call(method, f"/api/jobs/{job}{path}")[0] for method, path in [("GET", "/logs"), ("POST", "/stop"), ("DELETE", "")]] == [400] * 3
 
 
+def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, Node], tmp_path: Path) -> None:
+    head, client, order = cluster[0], client_of(cluster[0]), tmp_path / "order"
+    submit = functools.partial(client.submit_job, entrypoint_resources={"far": 1})
+    holder = submit(entrypoint=f"echo started; {FOREVER}", priority=-9)
+    first_line(client, holder)
+    for name, priority in {"qa": None, "qb": -1, "qc": 0, "qd": 5, "qe": 9, "qf": None}.items():
+        submit(entrypoint=f"echo {name}:$MOBULA_PRIORITY >>{order}", submission_id=name, priority=priority)
+    flags = ["--no-wait", "--submission-id=qg", "--priority=5", '--entrypoint-resources={"far": 1}']
+    head.must("submit", *flags, "--", "sh", "-c", f"echo qg:$MOBULA_PRIORITY >>{order}")
+    ahead = "It has priority -1, and waits behind qe (priority 9), qd (priority 5), qg (priority 5), and 3 more."
+    for node in cluster:
+        assert ahead in node.must("explain", "--submission", "qb")
+        assert [d.submission_id for d in client_of(node).list_jobs() if ahead in (d.message or "")] == ["qb"]
+        assert "is next" in node.must("submission", "status", "qe")
+    assert output_of(client, "echo other demand", entrypoint_num_cpus=1, priority=-9) == "other demand\n"
+    assert client.get_job_status(holder) == JobStatus.RUNNING
+    for stopped in ("qe", holder):
+        client.stop_job(stopped)
+        assert finish(client, stopped).status == JobStatus.STOPPED
+    finish(client, "qb")
+    assert order.read_text().split() == ["qd:5", "qg:5", "qa:0", "qc:0", "qf:0", "qb:-1"]
+
+
+@pytest.mark.parametrize("priority", ["10", "-10", "high", "1.5", ""])
+def test_an_invalid_priority_is_refused(head: Node, priority: str) -> None:
+    status, text = head.call("POST", "/api/jobs/", {"entrypoint": "true", "metadata": {"mobula.dev/priority": priority}})
+    assert status == 400 and "an integer from -9 to 9" in text
+
+
 def test_an_entrypoint_runs_where_its_resources_are_and_holds_them(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
     client = client_of(head)

@@ -72,6 +72,7 @@ type submitOptions struct {
 	workingDir, envFile, envJSON            string
 	metadataJSON, resourcesJSON, labelsJSON string
 	variables                               []string
+	priority                                int
 	noWait                                  bool
 }
 
@@ -87,6 +88,7 @@ func (o *submitOptions) flags(cmd *cobra.Command) {
 	f.Float64Var(&o.request.Memory, "entrypoint-memory", 0, "memory to reserve for the command itself, in `bytes`")
 	f.StringVar(&o.resourcesJSON, "entrypoint-resources", "", "custom resources to reserve for the command itself, as a `JSON` object")
 	f.StringVar(&o.labelsJSON, "entrypoint-label-selector", "", "conditions on the labels of the command's node, as a `JSON` object")
+	f.IntVar(&o.priority, "priority", 0, "priority of the submission and of its job, from -9 to 9; higher goes first")
 	f.BoolVar(&o.noWait, "no-wait", false, "return at once, instead of following the log")
 }
 
@@ -105,6 +107,12 @@ func (o *submitOptions) submit(cmd *cobra.Command, c *client.Client, words []str
 		if r.RuntimeEnv, err = client.ReadRuntimeEnv(o.envFile); err != nil {
 			return "", err
 		}
+	}
+	if cmd.Flags().Changed("priority") {
+		if r.Metadata == nil {
+			r.Metadata = make(map[string]string)
+		}
+		r.Metadata[submission.PriorityKey] = strconv.Itoa(o.priority)
 	}
 	if o.workingDir != "" {
 		r.RuntimeEnv = r.RuntimeEnv.With("working_dir", o.workingDir)

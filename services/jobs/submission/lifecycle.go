@@ -32,6 +32,17 @@ func (r Record) Apply(e Event) (_ Record, changed bool) {
 	return r, changed
 }
 
+// Placed says that the submission has left the queue, because its supervisor has its resources.
+type Placed struct{}
+
+func (Placed) apply(r *Record) bool {
+	if !r.Queued() {
+		return false
+	}
+	r.Arrival, r.Message = 0, "Job has not started yet. Its runtime environment is being set up."
+	return true
+}
+
 // Started says that the entrypoint runs.
 type Started struct {
 	// Node is the entrypoint's node, in hexadecimal.

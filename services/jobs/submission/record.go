@@ -60,6 +60,8 @@ type Record struct {
 	Status    Status    `json:"status"`
 	Message   string    `json:"message"`
 	ErrorType ErrorType `json:"error_type,omitempty"`
+	// Arrival numbers the submissions of one owner from 1. It is 0 if the submission has left the queue, or never had to wait there.
+	Arrival uint64 `json:"arrival,omitempty"`
 	// StopRequested asks the owner to stop the submission.
 	StopRequested bool `json:"stop_requested,omitempty"`
 	// StartMS is when the submission was accepted, and EndMS when its status became final, in Unix milliseconds.

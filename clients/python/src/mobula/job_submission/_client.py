@@ -73,6 +73,7 @@ class JobSubmissionClient:
         entrypoint_memory: int | None = None,
         entrypoint_resources: Mapping[str, float] | None = None,
         entrypoint_label_selector: Mapping[str, str] | None = None,
+        priority: int | None = None,
     ) -> str:
         """Submits a command, and returns the submission's id without waiting for the command to start.
 
@@ -87,10 +88,13 @@ class JobSubmissionClient:
             entrypoint_memory: bytes of memory to reserve for the command itself.
             entrypoint_resources: custom resources to reserve for the command itself.
             entrypoint_label_selector: conditions on the labels of the command's node.
+            priority: the priority of the submission and of its job, from -9 to 9. Higher goes first, and the default is 0.
 
         Raises:
             TypeError, ValueError: the runtime environment is not valid, or too large.
         """
+        if priority is not None:
+            metadata = {**(metadata or {}), "mobula.dev/priority": str(priority)}
         request = {
             "entrypoint": entrypoint,
             "submission_id": submission_id or job_id,

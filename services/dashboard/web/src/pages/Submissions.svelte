@@ -37,7 +37,7 @@ function length(row: Row): number {
 
 {#snippet status(row: Row)}<span title={row.message}><Status of={row.status === "SUCCEEDED" ? "finished" : row.status} /></span>{/snippet}
 {#snippet job(row: Row)}<Id kind="job" id={base64(row.job_id ?? "")} />{/snippet}
-{#snippet command(row: Row)}<span class="mono">{row.entrypoint}</span>{/snippet}
+{#snippet command(row: Row)}<span class="mono">{row.entrypoint}</span>{#if row.status === "PENDING"}<div>{row.message}</div>{/if}{/snippet}
 
 <Heading title="Submissions" />
 <Card title="Submitted commands">
