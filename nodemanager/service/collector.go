@@ -26,13 +26,15 @@ type handleCollector struct {
 	actors *actorTable
 	groups *placementGroups
 
+	reclaimer *reclaimer // runs on the same ticks
+
 	waited int // ticks for which work has waited since the last request
 	pause  int // ticks between the last request and the next
 }
 
 // run runs until the node closes. The caller must not hold the lock.
 func (hc *handleCollector) run() {
-	var tick <-chan time.Time // nil while there are no actors
+	var tick <-chan time.Time // nil while there are no actors, and the reclaimer has nothing to watch
 	for {
 		select {
 		case <-hc.ctx.Done():
@@ -45,7 +47,7 @@ func (hc *handleCollector) run() {
 		case <-tick:
 			tick = nil
 			hc.loop.locked(func() {
-				if hc.check(); !hc.actors.empty() {
+				if hc.check(); hc.reclaimer.check() || !hc.actors.empty() {
 					tick = time.After(collectorTick)
 				}
 			})

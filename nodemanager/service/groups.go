@@ -73,6 +73,7 @@ type placementGroup struct {
 	detached    bool   // the group outlives its job
 	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
 
+	creator        groupCreator
 	outlivesDriver bool // the group may have been created by work that outlives the driver
 
 	// The fields below are set if a peer owns the group and has reserved some of its bundles on this node.
@@ -128,6 +129,9 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 	}
 	p.partial, p.from = s.link != nil, s.link
 	p.outlivesDriver = s.worker != nil && (s.worker.OutlivesDriver(&s.job.Job, nil) || len(s.worker.Actors()) == 0 && s.job.HasDetached())
+	if !p.detached {
+		p.creator.actor = detachedActorIn(pg.actors, s.worker)
+	}
 	pg.byID[p.id] = p
 	pg.reportToDriverNode(p)
 	pg.detached.save(p)

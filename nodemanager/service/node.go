@@ -65,6 +65,7 @@ type Node struct {
 	spillback      *spillback
 	groups         *placementGroups
 	detachedGroups *detachedGroups
+	reclaimer      *reclaimer
 	collector      *handleCollector
 	barrier        *commitBarrier
 	lineageRecords *lineageRecords

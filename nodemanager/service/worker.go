@@ -23,6 +23,7 @@ type worker struct {
 	session       *session               // nil before Hello, and after the session has closed
 	exit          *workerpool.ExitReason // set if the process has exited while its last frames are still being read
 	process       process                // nil until the process has started
+	reach         workerReach
 	urgent        urgentFrames
 	gpus          []uint32 // the value of Execute.gpus for its tasks and its constructor
 	isolated      bool

@@ -1,0 +1,150 @@
+package service
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+)
+
+const (
+	// reclaimInterval is the time between two searches.
+	reclaimInterval = 2 * time.Second
+	// reclaimSearches is how many searches in a row must find an actor unreachable. They span ten seconds.
+	reclaimSearches = 6
+	// reclaimHoldsMax limits the holds that one search looks at, because it has the lock.
+	reclaimHoldsMax = 100_000
+)
+
+// reclaimer frees what reference counts do not: actors that only hold each other, and the placement groups of dead detached actors (ADR 39).
+//
+// Invariant: it stops no actor whose handle is held by a peer, a driver, a task or a call, directly or through values and other actors.
+type reclaimer struct {
+	*shared
+	loop   *eventLoop
+	fanout *stateapi.Peers
+	actors *actorTable
+	groups *placementGroups
+
+	searched int64 // the time of the last search, on the node's clock
+}
+
+// workerReach is what the reclaimer remembers of a worker's actor.
+type workerReach struct {
+	received    uint64 // the session's receivedCount at the last search
+	unreachable int    // how many searches in a row have found the actor unreachable
+}
+
+// groupCreator ties a group that is not detached to the detached actor that has created it.
+type groupCreator struct {
+	actor  *actor // nil for any other group
+	asking bool   // the nodes of the bundles are being asked for their actors
+}
+
+// check searches if that is due. It reports whether it must be called again even if the node has no actors.
+func (rc *reclaimer) check() bool {
+	if rc.loop.now()-rc.searched < int64(reclaimInterval) {
+		return true
+	}
+	rc.searched = rc.loop.now()
+	rc.stopUnreachableActors()
+	watching := false
+	for p := range rc.groups.values() {
+		if a := p.creator.actor; a != nil && !p.removed {
+			if watching = true; a.State() == lifecycle.Dead && !p.creator.asking && !rc.usedHere(p) {
+				rc.removeUnlessPeersUse(p)
+			}
+		}
+	}
+	return watching
+}
+
+func (rc *reclaimer) stopUnreachableActors() {
+	var all []*actor
+	var described []ownership.Actor
+	for aid, a := range rc.actors.all() {
+		if w := a.ownWorker(); aid == a.id && w != nil {
+			all, described = append(all, a), append(described, describeHolds(a, w))
+			w.reach.received = w.session.flow.receivedCount
+		}
+	}
+	if len(all) == 0 {
+		return
+	}
+	for aid, a := range rc.actors.all() { // A named actor dies with its last holder, wherever it runs.
+		if aid == a.id && a.name != "" && a.State() != lifecycle.Dead && a.ownWorker() == nil {
+			described = append(described, ownership.Actor{Handle: a.handle})
+		}
+	}
+	unreachable := rc.dir.UnreachableActors(described, reclaimHoldsMax)
+	for i, a := range all {
+		reach := &a.lastWorker.reach
+		if reach.unreachable++; !unreachable[i] {
+			reach.unreachable = 0
+		} else if reach.unreachable >= reclaimSearches {
+			rc.actors.end(a, a.Identity().OutOfScope(), false)
+		}
+	}
+}
+
+// ownWorker returns the worker of a live actor that has a process to itself on this node, or nil.
+func (a *actor) ownWorker() *worker {
+	if w := a.lastWorker; w != nil && w.isolated && w.session != nil && a.Executor() == &w.Executor {
+		return w
+	}
+	return nil
+}
+
+// describeHolds describes an actor and its own worker for the search. A thread of the actor that submits or puts counts as work.
+func describeHolds(a *actor, w *worker) ownership.Actor {
+	working := w.Tasks()+len(w.abandoned) > 0 || w.session.flow.receivedCount != w.reach.received
+	d := ownership.Actor{Handle: a.handle, Session: w.session.id, Retained: a.spec.refs, Needed: working || a.name != "" || a.route.usesPrevious()}
+	if saved := a.checkpoint.saved; saved != nil {
+		d.Retained = append(slices.Clip(d.Retained), saved)
+	}
+	return d
+}
+
+// usedHere reports whether this node knows of an actor or an unfinished task in a group.
+func (rc *reclaimer) usedHere(p *placementGroup) bool {
+	for a := range rc.actors.values() {
+		if a.tmpl.group == p && a.State() != lifecycle.Dead {
+			return true
+		}
+	}
+	return len(rc.groups.tasksIn(p)) > 0
+}
+
+// removeUnlessPeersUse removes a group that is unused on this node. A peer creates actors in its own bundles without telling the owner.
+func (rc *reclaimer) removeUnlessPeersUse(p *placementGroup) {
+	var peers []id.Node
+	if p.multiNode != nil {
+		for node := range p.multiNode.links {
+			peers = append(peers, node)
+		}
+	}
+	p.creator.asking = rc.loop.goBackground(func() {
+		used := slices.ContainsFunc(peers, func(node id.Node) bool { return rc.fanout.MayHaveActorsIn(rc.ctx, node, p.id[:]) })
+		rc.loop.locked(func() {
+			if p.creator.asking = false; !used && !rc.usedHere(p) {
+				rc.groups.remove(p)
+			}
+		})
+	})
+}
+
+// detachedActorIn returns the detached actor that has a worker to itself, even if its constructor still runs, or nil. w may be nil.
+func detachedActorIn(actors *actorTable, w *worker) *actor {
+	if w == nil || !w.isolated {
+		return nil
+	}
+	for a := range actors.values() {
+		if !a.Remote() && a.detached() && (a.lastWorker == w || !a.CreationTask().Done() && a.CreationTask().Executor() == &w.Executor) {
+			return a
+		}
+	}
+	return nil
+}
