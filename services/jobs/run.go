@@ -200,7 +200,7 @@ func (r *run) connect() (session context.Context, closeSession func(), err error
 	pending, cancel := context.WithTimeout(r.pending, startTimeout)
 	defer cancel()
 	for pause := backoff.New(retryFirst, retryMax); ; {
-		session, closeSession, err := mobula.Init(r.service.running,
+		session, closeSession, err := mobula.Init(r.service.running, mobula.WithPriority(r.record.Request.Priority()),
 			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()), mobula.WithOutput(nil))
 		if early := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED); !early || !pause.Wait(pending) {
 			return session, closeSession, err

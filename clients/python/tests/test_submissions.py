@@ -213,6 +213,19 @@ def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, 
     assert order.read_text().split() == ["qd:5", "qg:5", "qa:0", "qc:0", "qf:0", "qb:-1"]
 
 
+def test_priority_also_orders_submissions_with_different_demands(client: JobSubmissionClient, head: Node) -> None:
+    submit = functools.partial(client.submit_job, entrypoint=f"echo started; {FOREVER}", entrypoint_label_selector={"zone": "!b"})
+    holder = submit(entrypoint_num_cpus=1)
+    first_line(client, holder)
+    low, high = submit(entrypoint_num_cpus=0.6), submit(entrypoint_num_cpus=0.7, priority=1)
+    eventually(lambda: head.must("list", "actors").upper().count("PENDING") == 2, "two waiting supervisors")
+    for running, following in ((holder, high), (high, low)):
+        client.stop_job(running)
+        first_line(client, following)
+    client.stop_job(low)
+    finish(client, low)
+
+
 @pytest.mark.parametrize("priority", ["10", "-10", "high", "1.5", ""])
 def test_an_invalid_priority_is_refused(head: Node, priority: str) -> None:
     status, text = head.call("POST", "/api/jobs/", {"entrypoint": "true", "metadata": {"mobula.dev/priority": priority}})
