@@ -186,10 +186,8 @@ func native(t reflect.Type) func(*plan) {
 	return nil
 }
 
-// refused are types whose methods would lose a part of the value without a word.
-var refused = map[reflect.Type]string{
-	reflect.TypeFor[big.Float](): "its text form loses the precision; send a string and the precision",
-}
+// isBigFloat compares by name, because a mention of the type would link all its methods into every program.
+func isBigFloat(t reflect.Type) bool { return t.PkgPath() == "math/big" && t.Name() == "Float" }
 
 // special fills pl if its type does not encode as its kind does.
 func (c *compiler) special(pl *plan) (bool, *TypeError) {
@@ -198,8 +196,8 @@ func (c *compiler) special(pl *plan) (bool, *TypeError) {
 		fill(pl)
 		return true, nil
 	}
-	if reason, ok := refused[t]; ok {
-		return false, unsendable(reason)
+	if isBigFloat(t) {
+		return false, unsendable("its text form loses the precision; send a string and the precision")
 	}
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface {
 		return false, nil
