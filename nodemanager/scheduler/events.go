@@ -139,6 +139,19 @@ func (s *Scheduler) becomeActor(l *Lane, now int64) {
 		l.shape = run
 	}
 	s.dispatch(now)
+	l.reportDisplaced(s)
+}
+
+// reportDisplaced emits BlockedByReservations for the forwarded actors whose resources the new actor of a lane keeps. That cannot wait for
+// the timer: the new actor's first call may bring their handles to this node, and they could then no longer be returned.
+func (l *Lane) reportDisplaced(s *Scheduler) {
+	for j := s.ring.first; j != nil && !l.shape.Empty(); j = j.ringLinks.next {
+		for c := j.ring.first; c != nil; c = c.ringLinks.next {
+			if c.spec.Actor && c.spec.Forwarded && c.spec.Pool == nil && c.overlaps(l.class) && !s.fitsAfterTasks(c) {
+				s.emit(Effect{Kind: BlockedByReservations, Task: c.queue.first, Class: c})
+			}
+		}
+	}
 }
 
 // ActorGone closes the lane of a dead actor. An isolated worker is stopped too, because no other work may reuse it.

@@ -556,6 +556,20 @@ func TestAClassBlockedByActorsIsReportedOnce(t *testing.T) {
 	}
 }
 
+func TestAForwardedActorIsReportedAsSoonAsAnotherActorKeepsItsResources(t *testing.T) {
+	t.Parallel()
+	m := newSim(t, Config{}, cpus(1))
+	j := m.s.NewJob(nil)
+	spec := Spec{Function: 2, Shape: m.class(j, 1, Shared, cpus(1)).spec.Shape, Kind: Shared, Actor: true, Forwarded: true}
+	m.submit(m.s.Class(j, spec), time.Millisecond)
+	spec.Function++
+	m.submit(m.s.Class(j, spec), time.Millisecond)
+	m.run(time.Duration(reportForwardedBlockedAfter / 2))
+	if m.blocked != 1 {
+		t.Errorf("it was reported %d times before the timer, want once", m.blocked)
+	}
+}
+
 func TestOldestRunningTaskIsTheOneThatDoesNotWait(t *testing.T) {
 	t.Parallel()
 	m := newSim(t, Config{}, cpus(3))

@@ -32,6 +32,7 @@ type sim struct {
 	process map[*Worker]*simWorker
 	left    int // tasks that have not finished
 	begun   int
+	blocked int
 	checks  bool // verify all invariants after every event
 	starts  int
 	refuse  func(start int) bool // which starts of workers fail; nil is none
@@ -181,7 +182,9 @@ func (m *sim) apply(e Effect) {
 		m.backlog(e.Class)
 	case Overdue:
 		m.overdue(e.Class)
-	case Warn, BlockedByReservations:
+	case BlockedByReservations:
+		m.blocked++
+	case Warn:
 	default:
 		m.t.Fatalf("unknown effect %v", e.Kind)
 	}
