@@ -9,6 +9,7 @@ import contextlib
 import functools
 import math
 import time
+from collections import Counter
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
@@ -81,6 +82,9 @@ def _obstacle(resources: PlacementGroupFactory, nodes: Sequence[Machine]) -> str
     for bundle in [needed] if resources.strategy == "STRICT_PACK" else resources.bundles:
         if not any(_fits(bundle, node.resources) for node in nodes):
             return f"a trial needs {_amounts(bundle, bundle)} on one node, but no node has that much"
+    for shape, count in Counter(tuple(sorted(bundle.items())) for bundle in resources.bundles).items():
+        if count > 1 and any((each := dict(shape)).values()) and (room := sum(node.room(each) for node in nodes)) < count:
+            return f"a trial needs {count} bundles of {_amounts(each, each)}, but the nodes have room for {room}"
     if resources.strategy == "STRICT_SPREAD" and len(resources.bundles) > len(nodes):
         return f"a trial needs {len(resources.bundles)} nodes, but the cluster has {len(nodes)}"
     return ""

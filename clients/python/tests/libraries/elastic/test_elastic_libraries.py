@@ -111,6 +111,14 @@ def test_a_library_goes_from_zero_nodes_to_the_maximum_and_back(scaled, program,
     eventually(lambda: not scaled.instances(), "the nodes are removed")
 
 
+def test_labels_and_bundles_that_no_group_can_hold_fail_at_once(scaled, tmp_path):
+    with pytest.raises(ValueError, match=r"A100.*autoscaler at its maximum"):
+        data.range(4).map_batches(lambda batch: batch, batch_size=4, num_gpus=1, accelerator_type="A100").take_all()
+    trial = tune.with_resources(lambda _: {}, tune.PlacementGroupFactory([{"GPU": 0.6}] * 3))
+    with pytest.raises(tune.TuneError, match="room for 2"):
+        tune.Tuner(trial, run_config=tune.RunConfig(storage_path=str(tmp_path), verbose=0)).fit()
+
+
 def test_a_dataset_without_options_grows_the_cluster(scaled, tmp_path):
     data.range(64).map_batches(lambda _: {"node": [meet(tmp_path, 2)]}, batch_size=1).take_all()
     assert len(list(tmp_path.glob("node-*"))) >= MOST
