@@ -74,4 +74,5 @@ def _defaults(name: str, kind: pa.DataType) -> list[aggregate.Aggregation]:
         return [*counts, *extremes, *moments, aggregate.ApproximateQuantile(name, [0.5])]
     if pa.types.is_temporal(kind):
         return [*counts, *extremes]
+    kind = kind.value_type if pa.types.is_dictionary(kind) else kind
     return counts if pa.types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType) else [*counts, aggregate.ApproximateTopK(name, 10)]

@@ -10,7 +10,7 @@ import pytest
 
 import mobula
 from mobula import data
-from mobula.data.aggregate import Max, Min
+from mobula.data.aggregate import Max, Min, Unique
 from mobula.data.expressions import col
 from mobula.data.preprocessors import OrdinalEncoder, SimpleImputer, StandardScaler
 
@@ -124,3 +124,24 @@ def test_pandas_reads_the_rows_that_were_written(change, seed, tmp_path):
 def test_an_unchanged_column_keeps_its_type_for_pandas(tmp_path):
     CHANGES["expression"](data.from_arrow(pa.Table.from_pandas(random_frame(0)))).write_parquet(tmp_path)
     assert pd.read_parquet(tmp_path).n.dtype == "Int64"
+
+
+@pytest.mark.parametrize("use_dictionary", [False, ["town"]])
+def test_parquet_keeps_the_order_of_categories_whatever_the_encoding(tmp_path, use_dictionary):
+    data.from_pandas(random_frame(0)).write_parquet(str(tmp_path), use_dictionary=use_dictionary)
+    assert list(pd.read_parquet(tmp_path)["size"].cat.categories) == SIZES
+
+
+def test_a_column_that_loses_its_order_gives_a_warning(caplog):
+    ordered = data.from_pandas(pd.DataFrame({"partly": pd.Categorical(["tiny"], SIZES, ordered=True)}))
+    ordered.union(data.from_items([{"partly": "large"}])).to_pandas()
+    assert "Only some blocks of column 'partly' have ordered categories" in caplog.text
+
+
+def test_intervals_have_a_summary():
+    assert len(data.from_pandas(pd.DataFrame({"bin": pd.cut([1, 5], [0, 2, 6])})).summary().to_pandas()) > 0
+
+
+def test_a_block_of_missing_lists_has_no_elements():
+    dataset = data.from_arrow([pa.table({"tags": [[1]]}), pa.table({"tags": [None]})]).map(lambda row: {"copy": row["tags"]})
+    assert list(dataset.aggregate(Unique("copy", encode_lists=True, alias_name="found"))["found"]) == [1]

@@ -101,6 +101,12 @@ def _warn_once(name: str) -> None:
     logger.warning("%s. Until then, the column's categories are unordered", conflict(name))
 
 
+@functools.lru_cache(maxsize=128)
+def warn_of_lost_order(cause: str) -> None:
+    """Says once that some or all rows of a column no longer compare by their categories."""
+    logger.warning("%s, so the order of the categories is lost in some or all blocks. Give the column its categorical type again", cause)
+
+
 def ranks(name: str, values: Column) -> tuple[Column, Column]:
     """Returns the position of each value among the categories of an ordered column, and those categories. Raises ValueError if they conflict."""
     categories = merged(lists_of([values]) or [columns.nulls(0, values.type.value_type)])

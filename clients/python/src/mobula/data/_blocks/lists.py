@@ -63,6 +63,8 @@ def map_part(values: Column, part: int) -> Column:
 
 def elements(values: Column) -> Column:
     """Returns the elements of all lists or vectors in a column. A column of other values stays as it is."""
+    if pa.types.is_null(values.type):  # The lists of this block are all missing.
+        return values.slice(0, 0)
     if columns.special(values.type) == columns.RAGGED:
         return columns.whole(values).storage.flatten()[0].flatten()
     return _checked(values).flatten() if columns.is_list(values.type) or columns.special(values.type) == columns.TENSOR else values

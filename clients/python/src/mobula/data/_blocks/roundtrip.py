@@ -14,6 +14,7 @@ from typing import Any
 
 from mobula import _cloudpickle
 from mobula.data._blocks import columns, formats, missing, pandas_metadata, tables
+from mobula.data._blocks.categories import warn_of_lost_order
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.formats import Batch, BatchFormat
 from mobula.data._blocks.tables import Block
@@ -185,6 +186,8 @@ def _by_type(column: Column, original: Column) -> Column | None:
         categories = columns.whole(original).dictionary
         codes = columns.whole(pc.index_in(column, categories.cast(column.type), skip_nulls=True))
         if codes.null_count > column.null_count:
+            if kind.ordered:
+                warn_of_lost_order("A function has returned a value that is not among the ordered categories of its column")
             return column
         return pa.DictionaryArray.from_arrays(codes.cast(kind.index_type), categories, ordered=kind.ordered)
     return None

@@ -28,6 +28,8 @@ def common_type(name: str, first: pa.DataType, second: pa.DataType) -> pa.DataTy
     if first != second and (_changes_values(first, kind) or _changes_values(second, kind)):
         target = "..." if pa.types.is_nested(kind) else f'"{kind}"'
         raise ValueError(f"{_conflict(name, first, second)}. Give it one type first, as in with_column({name!r}, col({name!r}).cast({target}))")
+    if not categories.is_ordered(kind) and any(map(categories.is_ordered, (first, second))):
+        categories.warn_of_lost_order(f"Only some blocks of column {name!r} have ordered categories")
     return kind
 
 

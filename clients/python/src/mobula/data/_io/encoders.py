@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeAlias
 
 from mobula._annotations import read_signature
-from mobula.data._blocks import columns, tables, unify
+from mobula.data._blocks import categories, columns, tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._io.json_writing import to_lines
 from mobula.data._lazy import np, pa, pc
@@ -32,6 +32,9 @@ def parquet(options: Mapping[str, Any], stream: pa.NativeFile, first: Block) -> 
         if columns.special(field.type) == columns.OBJECT:
             raise ValueError(f"column {field.name!r} has Python objects or values of mixed types, which Parquet cannot hold: convert or drop it")
     options = {"use_dictionary": _worth_a_dictionary(first), **options}
+    if options["use_dictionary"] is not True:  # Only the dictionary stores the order of categories.
+        ordered = [field.name for field in first.schema if categories.is_ordered(field.type)]
+        options["use_dictionary"] = [*(options["use_dictionary"] or ()), *ordered]
     with pq.ParquetWriter(stream, first.schema, **{name: value for name, value in options.items() if name != "row_group_size"}) as writer:
         yield lambda block: writer.write_table(block, options.get("row_group_size"))
 
