@@ -140,6 +140,10 @@ func (t *target) dial(ctx context.Context) (*agent.Client, error) {
 	}
 	c, err := agent.Dial(ctx, address)
 	if _, missing := errors.AsType[*agent.NotRunningError](err); missing {
+		if pid, held, _ := agent.Holder(agent.DirOf(address)); held { // Without an answer, the usual advice applies.
+			return nil, fmt.Errorf("%w\nProcess %d has that directory. It may be waiting to join its cluster: see its log, or stop it with %q",
+				err, pid, "mobula down")
+		}
 		return nil, fmt.Errorf("%w\nStart one with %q, or name one with --address or in %s. The address \"auto\" finds your node in any directory",
 			err, "mobula up", addressVariable)
 	}

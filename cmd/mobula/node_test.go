@@ -71,6 +71,22 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 	}
 }
 
+func TestCommandsSayThatANodeWithoutASocketMayBeWaiting(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	lock, err := unix.Open(filepath.Join(dir, "pid"), unix.O_CREAT|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Close(lock) })
+	if err := unix.Flock(lock, unix.LOCK_EX); err != nil {
+		t.Fatal(err)
+	}
+	if r := execute(t, "status", "--address", dir); r.code != exitFailed || !strings.Contains(r.stderr, "waiting to join its cluster") {
+		t.Errorf("exit status %d, %q", r.code, r.stderr)
+	}
+}
+
 func TestCommandsSayThatThereIsNoNode(t *testing.T) {
 	t.Parallel()
 	dir := newDir(t)
