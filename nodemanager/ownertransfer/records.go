@@ -137,8 +137,8 @@ func (rs *Records) remove(s Store, r *Record) {
 
 func (r *Record) cost() int { return len(r.encoded) + recordOverhead }
 
-// Check counts the references and the bytes again, and returns an error if a stored count differs.
-func (rs *Records) Check() error {
+// CheckRecords counts the references and the bytes again, and returns an error if a stored count differs.
+func CheckRecords(rs *Records) error {
 	var all []*Record
 	refs := make(map[*Record]int)
 	visit := func(r *Record, references int) {

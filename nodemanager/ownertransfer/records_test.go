@@ -69,7 +69,7 @@ func TestRecordsAreCountedAndDeletedWithTheirLastReference(t *testing.T) {
 					rs.Add(id.Object{count}, new(mobulav1.Will), needs, anyCost)
 					count++
 				}
-				if err := rs.Check(); err != nil {
+				if err := CheckRecords(&rs); err != nil {
 					t.Fatal(err)
 				}
 			}

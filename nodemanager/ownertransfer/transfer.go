@@ -176,9 +176,9 @@ func (t *Transfer) require(p phase) {
 	}
 }
 
-// Check returns an error if an invariant of the transfer is broken. In particular, a transfer that has ended has no unused grant, because
+// CheckTransfer returns an error if an invariant of the transfer is broken. In particular, a transfer that has ended has no unused grant, because
 // no other node could restart that actor.
-func (t *Transfer) Check() error {
+func CheckTransfer(t *Transfer) error {
 	if t.phase != replaying && t.records != nil {
 		return fmt.Errorf("a transfer has records in phase %d", t.phase)
 	}

@@ -213,7 +213,7 @@ func (s *simulation) coverClaims(e Event) {
 
 func (s *simulation) check() {
 	s.t.Helper()
-	if err := s.transfer.Check(); err != nil {
+	if err := CheckTransfer(&s.transfer); err != nil {
 		s.t.Fatal(err)
 	}
 	for _, o := range s.objects {
@@ -288,8 +288,8 @@ func TestCheckFindsBrokenInvariants(t *testing.T) {
 	for name, err := range map[string]error{
 		"an object that awaits an owner and has a link":        awaiting.Check(true, true),
 		"an object that awaits an owner and is in no transfer": awaiting.Check(false, false),
-		"an unused grant after the end of the transfer":        unusedGrant.Check(),
-		"a wrong reference count":                              miscounted.Check(),
+		"an unused grant after the end of the transfer":        CheckTransfer(&unusedGrant),
+		"a wrong reference count":                              CheckRecords(&miscounted),
 	} {
 		if err == nil {
 			t.Errorf("the check accepts %s", name)

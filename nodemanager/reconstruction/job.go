@@ -49,10 +49,10 @@ func (j *Job) track(t *Task) {
 	}
 }
 
-// Check verifies the invariants of the job and its tasks, and returns an error if one is broken. It calls more for every task that has
+// CheckJob verifies the invariants of the job and its tasks, and returns an error if one is broken. It calls more for every task that has
 // lineage, a reconstruction, or remote or awaited items, so that the caller can compare the task with its own records.
 // Check is for tests, because it takes time in proportion to their number.
-func (j *Job) Check(more func(*Task) error) error {
+func CheckJob(j *Job, more func(*Task) error) error {
 	specBytes := 0
 	calls := make(map[*Actor]int)
 	for _, t := range j.tracked {

@@ -257,7 +257,7 @@ func (s *simulation) event() {
 // check calls Job.Check and compares the machine with the model.
 func (s *simulation) check() {
 	visited := make(map[*Task]bool)
-	err := s.job.Check(func(t *Task) error { visited[t] = true; return nil })
+	err := CheckJob(&s.job, func(t *Task) error { visited[t] = true; return nil })
 	s.expect(err == nil, "%v", err)
 	s.expect(s.job.Bytes() == s.used() && s.used() <= jobBytes/budgetShare, "%d bytes are charged, and %d are used", s.job.Bytes(), s.used())
 	for _, m := range s.tasks {
@@ -318,7 +318,7 @@ func TestCheckFindsBrokenInvariants(t *testing.T) {
 		job := new(Job)
 		task := job.NewTask(nil)
 		task.Finished(&Run{JobBytes: jobBytes, RemoteResult: true, Lineage: Lineage{Spec: []byte("spec"), Retries: 1, Actor: new(Actor)}})
-		check := func() error { return job.Check(func(*Task) error { return nil }) }
+		check := func() error { return CheckJob(job, func(*Task) error { return nil }) }
 		if err := check(); err != nil {
 			t.Fatal(err)
 		}

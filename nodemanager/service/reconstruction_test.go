@@ -124,7 +124,7 @@ func checkLineage(j *job) error {
 	if charged, kept := j.lineage.RecordBytes(), j.lineage.records.Bytes(); charged != kept {
 		return fmt.Errorf("%d bytes are charged for lineage records, but %d are kept", charged, kept)
 	}
-	return j.lineage.Check(func(state *reconstruction.Task) error {
+	return reconstruction.CheckJob(&j.lineage.Job, func(state *reconstruction.Task) error {
 		t, ok := state.Record.(*task)
 		switch {
 		case !ok || t.recovery() != state:

@@ -10,6 +10,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -184,7 +185,7 @@ func checkTransfers(n *Node) error {
 	var errs []error
 	inTransfer := make(map[*ownership.Object]bool)
 	for _, x := range n.transfers.active {
-		errs = append(errs, x.machine.Check())
+		errs = append(errs, ownertransfer.CheckTransfer(&x.machine))
 		for _, o := range x.objects {
 			inTransfer[o] = true
 		}
@@ -195,7 +196,7 @@ func checkTransfers(n *Node) error {
 		}
 	}
 	for _, j := range n.jobs.byID {
-		errs = append(errs, j.lineage.records.Check())
+		errs = append(errs, ownertransfer.CheckRecords(&j.lineage.records))
 	}
 	return errors.Join(errs...)
 }
