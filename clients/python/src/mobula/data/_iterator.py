@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula._options import refuse_attributes
+from mobula._program.helper_actors import create_helper
 from mobula.data._blocks.schema import Schema
 from mobula.data._engine.parts import Part, Slicer, count_rows
 from mobula.data._engine.plan import Stored
@@ -78,11 +79,7 @@ class _Share(DataIterator):
 def shares(dataset: Dataset, readers: int, equal: bool) -> list[DataIterator]:
     """Returns iterators that share each run of a dataset. The actor that deals ends with the last of them."""
     # A reader has one call under way, and perhaps another of an epoch that it left.
-    coordinator = (
-        mobula.remote(_SplitCoordinator)
-        .options(num_cpus=0, max_concurrency=2 * readers + 1, scheduling_strategy="DEFAULT")
-        .remote(dataset, readers, equal)
-    )
+    coordinator = create_helper(_SplitCoordinator, {"max_concurrency": 2 * readers + 1, "scheduling_strategy": "DEFAULT"}, dataset, readers, equal)
     return [_Share(dataset, coordinator, reader) for reader in range(readers)]
 
 

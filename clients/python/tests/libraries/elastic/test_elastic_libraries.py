@@ -13,7 +13,7 @@ import mobula
 from mobula import data, rl, serve, train, tune
 from mobula.autoscaler import request_resources
 from mobula.serve.exceptions import DeployError
-from mobula.util import state
+from mobula.util import collective, state
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -137,6 +137,24 @@ def test_serve_that_was_started_on_an_added_node_does_not_keep_it(scaled):
     eventually(lambda: not scaled.instances(), "the node is removed")
     assert serve.get_app_handle("default").remote().result() == here()
     serve.shutdown()
+
+
+def test_helper_actors_that_were_created_on_an_added_node_do_not_keep_it(scaled):
+    @mobula.remote(num_gpus=1)
+    class Rank:
+        def start(self):
+            collective.init_collective_group(2, 0)
+            return data.range(8).streaming_split(1)
+
+    rank = Rank.remote()
+    (share,) = mobula.get(rank.start.remote())
+    collective.init_collective_group(2, 1)
+    mobula.kill(rank)
+    eventually(lambda: not scaled.instances(), "the node is removed")
+    assert {"Hub", "_SplitCoordinator"} <= {actor.class_name.rpartition(".")[2] for actor in state.list_actors() if actor.state == "ALIVE"}
+    assert sorted(row["id"] for row in share.iter_rows()) == list(range(8))
+    collective.destroy_collective_group()
+    eventually(lambda: not scaled.instances(), "the dataset's nodes are removed")
 
 
 def test_the_demand_of_a_killed_driver_expires_and_the_users_request_stays(scaled):

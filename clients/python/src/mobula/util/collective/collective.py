@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import mobula
+from mobula._program.helper_actors import create_helper
 from mobula._session.address import get_node_ip_address
 from mobula.util.collective import _nccl, _ring
 from mobula.util.collective._group import Group, Hub, form
@@ -83,10 +84,9 @@ def _hub(group_name: str, world_size: int, rank_of: dict[str, int], settings: _S
         "name": group_name,
         "namespace": _NAMESPACE,
         "get_if_exists": True,
-        "num_cpus": 0,
         "max_concurrency": 4 * world_size + 16,
     }
-    return mobula.remote(Hub).options(**options).remote(world_size, rank_of, settings.timeout, settings.encrypt, settings.allows_nccl)
+    return create_helper(Hub, options, world_size, rank_of, settings.timeout, settings.encrypt, settings.allows_nccl)
 
 
 def _enter(group: Group) -> Group:
