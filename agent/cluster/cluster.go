@@ -293,6 +293,7 @@ func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol stri
 func (c *cluster) Serve(node *service.Node, state *stateapi.Server, hasLeader bool) {
 	c.node, c.answers = node, c.serveRPC(state.Register)
 	c.serveSecretHolders(state)
+	service.FindActorCycles(node.Membership())
 	close(c.served)
 	c.register()
 	c.updateExitNotice()

@@ -2,11 +2,11 @@ package ownership
 
 import "slices"
 
-// Actor describes an actor for UnreachableActors.
+// Actor describes an actor for a search.
 type Actor struct {
 	// Handle is the object whose holds keep the actor alive.
 	Handle *Object
-	// Session is that of a process which runs only this actor. If it is 0, the actor counts as Needed.
+	// Session is that of a process which runs only this actor. If it is 0, UnreachableActors counts the actor as Needed.
 	Session Session
 	// Retained has an element for each internal hold that lasts as long as the actor.
 	Retained []*Object
@@ -20,6 +20,10 @@ type vertex struct {
 	actor          *Actor
 	holds, holders []*vertex // one element for each internal hold, and one for each session that holds
 	reached, keeps bool      // it must stay; it is a needed actor, or leads to one
+}
+
+func (v *vertex) hold(held *vertex) {
+	v.holds, held.holders = append(v.holds, held), append(held.holders, v)
 }
 
 // UnreachableActors reports for each actor whether it is held only by other such actors, directly or through values. It changes nothing.
@@ -38,6 +42,16 @@ func (d *Directory) UnreachableActors(actors []Actor, holdsMax int) []bool {
 		}
 	}
 	reach(roots)
+	keepNeeded(graph)
+	unreachable := make([]bool, len(actors))
+	for i := range actors {
+		unreachable[i] = graph != nil && !graph[i].reached
+	}
+	return unreachable
+}
+
+// keepNeeded marks all that leads to a needed vertex which is not reachable, and all that those hold.
+func keepNeeded(graph []*vertex) {
 	var kept []*vertex
 	for _, v := range graph {
 		if v.keeps && !v.reached {
@@ -52,11 +66,6 @@ func (d *Directory) UnreachableActors(actors []Actor, holdsMax int) []bool {
 		}
 	}
 	reach(kept)
-	unreachable := make([]bool, len(actors))
-	for i := range actors {
-		unreachable[i] = graph != nil && !graph[i].reached
-	}
-	return unreachable
 }
 
 // holdGraph returns the vertices of the actors in their order, and then those of the values with refs that they lead to. It returns nil
@@ -86,7 +95,7 @@ func (d *Directory) holdGraph(actors []Actor, room int) []*vertex {
 				byObject[o], graph = held, append(graph, held)
 			}
 			if held != nil {
-				v.holds, held.holders = append(v.holds, held), append(held.holders, v)
+				v.hold(held)
 			}
 		}
 	}

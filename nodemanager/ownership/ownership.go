@@ -93,6 +93,7 @@ type overflow struct {
 	holds   []holds
 	subs    []subscription
 	waiters []any
+	stamp   uint64 // see Suspect.Stamp; 0 if the object has got a hold since it was last a suspect
 }
 
 type holds struct {
@@ -163,6 +164,7 @@ type Directory struct {
 	latestSet   *heldSet
 	forwardRefs map[*Object]struct{} // objects with hasForwardRef set
 	scanned     int                  // see Scanned
+	stamps      uint64               // the last stamp of a suspect
 	effects     []Effect
 	returned    []Effect  // the buffer that Effects returned last
 	release     []*Object // work list of maybeFree, so that nested containers need no recursion
@@ -203,6 +205,7 @@ func (d *Directory) Create(o *Object, oid id.Object) error {
 
 // Hold adds one hold of the session.
 func (d *Directory) Hold(o *Object, s Session) {
+	o.clearStamp()
 	switch more := o.moreHolds(); {
 	case o.holds == 0 && len(more) == 0:
 		o.holder, o.holds, o.at = s, 1, d.addHeld(o, s)
@@ -267,7 +270,17 @@ func (o *Object) Holders() (sessions []Session, internal int) {
 }
 
 // Retain adds one internal hold.
-func (d *Directory) Retain(o *Object) { o.internal++ }
+func (d *Directory) Retain(o *Object) {
+	o.clearStamp()
+	o.internal++
+}
+
+// clearStamp must be called whenever the object gets a hold. Unreachable relies on it.
+func (o *Object) clearStamp() {
+	if o.overflow != nil {
+		o.overflow.stamp = 0
+	}
+}
 
 // Drop drops one internal hold.
 func (d *Directory) Drop(o *Object) {
@@ -315,7 +328,7 @@ func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 func (d *Directory) MarkLost(o *Object) {
 	refs := o.refs()
 	o.value = nil
-	o.internal++
+	d.Retain(o)
 	if o.hasForwardRef {
 		o.hasForwardRef = false
 		delete(d.forwardRefs, o)
@@ -458,6 +471,7 @@ func (d *Directory) Supersede(o *Object) { d.objects.remove(o) }
 
 // MoveHolds moves the sessions' holds from a superseded object to its successor, because sessions hold objects by id.
 func (d *Directory) MoveHolds(old, successor *Object) {
+	successor.clearStamp()
 	successor.holder, successor.holds, successor.at = old.holder, old.holds, old.at
 	if old.holds > 0 {
 		d.heldBy(old.holder).objects[old.at] = successor

@@ -149,7 +149,9 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 			r.Error = n.statusBoard.publish(s, k.State.GetRequest())
 			break
 		}
-		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
+		if !n.cycles.onQuery(s, q, r) {
+			n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
+		}
 		return nil
 	case *mobulav1.Query_CreatePlacementGroup, *mobulav1.Query_RemovePlacementGroup, *mobulav1.Query_ListPlacementGroups:
 		if n.groups.onQuery(s, q, r) {

@@ -101,6 +101,7 @@ type jobTemplates struct {
 type jobSpillback struct {
 	selection   nodeSelection
 	spread      spreadState
+	cycles      jobCycles
 	closedLinks map[id.Node][]byte // the ids of the links that have closed since the job last opened one to each node
 }
 

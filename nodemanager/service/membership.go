@@ -12,6 +12,7 @@ type Membership struct {
 	status  *nodeStatus
 	workers *workerTable
 	drainer *drainer
+	cycles  *cycleFinder
 }
 
 // Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a worker.

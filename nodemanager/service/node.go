@@ -77,6 +77,7 @@ type Node struct {
 	durable        *durableActors
 	relinker       *driverRelinker
 	watcher        *nodeWatcher
+	cycles         *cycleFinder
 	dispatcher     *dispatcher
 	drainer        *drainer
 	explainer      *explainer
@@ -217,7 +218,7 @@ func (n *Node) Close() error {
 
 // Membership returns what the node offers to the sender of its heartbeats.
 func (n *Node) Membership() Membership {
-	return Membership{loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer}
+	return Membership{loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles}
 }
 
 // ServeNode serves a connection from another node until it closes.

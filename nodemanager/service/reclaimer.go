@@ -101,7 +101,14 @@ func (a *actor) ownWorker() *worker {
 // describeHolds describes an actor and its own worker for the search. A thread of the actor that submits or puts counts as work.
 func describeHolds(a *actor, w *worker) ownership.Actor {
 	working := w.Tasks()+len(w.abandoned) > 0 || w.session.flow.receivedCount != w.reach.received
-	d := ownership.Actor{Handle: a.handle, Session: w.session.id, Retained: a.spec.refs, Needed: working || a.name != "" || a.route.usesPrevious()}
+	d := describeRecord(a)
+	d.Session, d.Needed = w.session.id, d.Needed || working
+	return d
+}
+
+// describeRecord describes an actor without its worker.
+func describeRecord(a *actor) ownership.Actor {
+	d := ownership.Actor{Handle: a.handle, Retained: a.spec.refs, Needed: a.name != "" || a.route.usesPrevious()}
 	if saved := a.checkpoint.saved; saved != nil {
 		d.Retained = append(slices.Clip(d.Retained), saved)
 	}

@@ -255,3 +255,6 @@ func (ow *ownerTransfers) recordDeath(x *ownerTransfer, claim *ownertransfer.Cla
 		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: x.cause.GetMessage(), Node: ow.nodeRef()},
 	}}}, nil)
 }
+
+// underWay reports whether some objects await an owner.
+func (ow *ownerTransfers) underWay() bool { return len(ow.active) > 0 }

@@ -66,6 +66,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.durable = &durableActors{shared: n.shared, loop: n.loop, overflow: n.overflow, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
 	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
+	n.cycles = &cycleFinder{shared: n.shared, loop: n.loop, jobs: n.jobs, queries: n.queries, actors: n.actors, peers: n.peers, remote: n.remote, transfers: n.transfers}
 	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
 	n.drainer = &drainer{shared: n.shared, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
 	n.explainer = &explainer{shared: n.shared, problems: n.problems, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}

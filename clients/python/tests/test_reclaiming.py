@@ -1,4 +1,4 @@
-"""Actors that hold only each other, and the placement groups of dead detached actors, on a head and a member."""
+"""Actors that hold only each other, and the placement groups of dead detached actors, on a head without CPUs and two members."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import mobula
 from mobula.util import placement_group, placement_group_table
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-NEAR, FAR = {"near": 1.0}, {"far": 1.0}
+NEAR, FAR, OTHER = {"near": 1.0}, {"far": 1.0}, {"other": 1.0}
 
 
 @pytest.fixture(scope="module")
@@ -47,8 +47,9 @@ def member(binary: str) -> Iterator[Any]:
             threading.Thread(target=call, daemon=True).start()
 
     with nodes(binary) as group:
-        head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "near=50")
+        head = group.start("head", "up", "--listen", "127.0.0.1", "--cpus", "0", "--resource", "near=50")
         group.start("member", *head.join_arguments(), "--resource", "far=50")
+        group.start("other", *head.join_arguments(), "--resource", "other=50")
         mobula.init(address=str(head.directory))
         yield Member
         mobula.shutdown()
@@ -58,27 +59,35 @@ def test_a_cycle_of_actors_stops_unless_it_is_reachable_or_works(member: Any) ->
     alive: dict[str, Path] = {}
     dropped: dict[str, Path] = {}
 
-    def pair(into: dict[str, Path], case: str, where: Any = NEAR, **options: Any) -> Any:
-        a = member.options(resources=where, **options).remote()
-        b = member.options(resources=where, max_restarts=1).remote(a)
-        into[case] = Path(f"/proc/{mobula.get(a.keep.remote(b))}")
+    def pair(into: dict[str, Path], case: str, first: Any, second: Any, **options: Any) -> Any:
+        a = member.options(resources=first, **options).remote()
+        b = member.options(resources=second, max_restarts=1).remote(a)
+        kept = mobula.put([b, bytes(1 << 20)]) if case == "through a value" else b
+        mobula.get(b.run.remote(int))
+        into[f"{case} {first} {second}"] = Path(f"/proc/{mobula.get(a.keep.remote(b if kept is b else [kept]))}")
         return a
 
-    held = [pair(alive, "driver"), pair(alive, "driver on another node", FAR)]
-    stored = mobula.put([pair(alive, "stored")])
-    waiting = mobula.remote(lambda _: None).options(resources={"absent": 1}).remote(pair(alive, "task"))
-    far = member.options(resources=FAR).remote(pair(alive, "actor on another node"))
-    pair(alive, "name", name="named")
-    pair(alive, "call").run.remote(lambda: time.sleep(1000))
-    pair(alive, "thread").keep_calling.remote()
-    pair(dropped, "near")
-    pair(dropped, "far", FAR)
-    for case, process in dropped.items():
-        eventually(lambda process=process: not process.exists(), f"the exit of the {case} pair")  # type: ignore[misc]
+    def remaining() -> list[str]:
+        mobula.get([a.give.remote() for a in held[:2]])  # Other work of the job must not delay the search.
+        return [case for case, process in dropped.items() if process.exists()]
+
+    places = {"local": (NEAR, NEAR), "apart": (FAR, OTHER)}
+    held = [pair(alive, "driver in use", OTHER, FAR), pair(alive, "driver", FAR, FAR), *(pair(alive, "driver", *p) for p in places.values())]
+    stored = mobula.put([pair(alive, "stored", *p) for p in places.values()])
+    waiting = mobula.remote(lambda _: None).options(resources={"absent": 1}).remote([pair(alive, "task", *p) for p in places.values()])
+    far = member.options(resources=FAR).remote([pair(alive, "actor", *p) for p in places.values()])
+    for name, p in places.items():
+        pair(alive, "name", *p, name=name)
+        pair(alive, "call", *p).run.remote(lambda: time.sleep(1000))
+        pair(alive, "thread", *p).keep_calling.remote()
+    for p in [*places.values(), (FAR, FAR), (NEAR, FAR)]:
+        pair(dropped, "dropped", *p)
+    pair(dropped, "through a value", FAR, FAR)
+    eventually(lambda: not remaining(), "the exit of the dropped pairs", pause=0.2)
     assert [case for case, process in alive.items() if not process.exists()] == []
-    for a in [*held, *mobula.get(stored), mobula.get(far.give.remote()), mobula.get_actor("named")]:
+    for a in [*held, *mobula.get(stored), *mobula.get(far.give.remote()), *map(mobula.get_actor, places)]:
         assert mobula.get(mobula.get(a.give.remote()).give.remote()) == a
-    eventually(lambda: mobula.available_resources()["far"] == 47, "the release of the resources")
+    eventually(lambda: mobula.available_resources()["far"] == 39, "the release of the resources")
     mobula.cancel(waiting)
 
 
