@@ -14,6 +14,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar, cast
 
+from mobula._annotations import read_signature
+
 BRIDGE_ADVICE = "with Ray installed, MOBULA_RAY_LIBRARIES=ray or `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
 
 _Callable = TypeVar("_Callable", bound=Callable[..., Any])
@@ -70,7 +72,7 @@ def ray_keywords(*, hints: str = "", refused: Mapping[str, object] | None = None
 
     def decorate(target: Any) -> Any:
         function = cast(Any, target).__init__ if isinstance(target, type) else target
-        own = frozenset(inspect.signature(function).parameters) if refuse_others else None
+        own = frozenset(read_signature(function).parameters) if refuse_others else None
         keywords = RayKeywords(target.__qualname__.removesuffix(".__init__"), frozenset(hints.split()), refused or {}, own)
 
         @functools.wraps(function)
