@@ -250,7 +250,7 @@ func (cf *cycleFinder) heldAt(o *ownership.Object) ownership.Session {
 func (cf *cycleFinder) stopActors(sessions []ownership.Session) {
 	for _, a := range cf.liveActors() {
 		if w := a.ownWorker(); w != nil && slices.Contains(sessions, w.session.id) {
-			cf.actors.end(a, a.Identity().OutOfScope(), false)
+			stopUnreachable(cf.jobs, cf.actors, a)
 		}
 	}
 }

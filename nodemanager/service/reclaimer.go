@@ -26,6 +26,7 @@ type reclaimer struct {
 	*shared
 	loop   *eventLoop
 	fanout *stateapi.Peers
+	jobs   *jobTable
 	actors *actorTable
 	groups *placementGroups
 
@@ -85,9 +86,16 @@ func (rc *reclaimer) stopUnreachableActors() {
 		if reach.unreachable++; !unreachable[i] {
 			reach.unreachable = 0
 		} else if reach.unreachable >= reclaimSearches {
-			rc.actors.end(a, a.Identity().OutOfScope(), false)
+			stopUnreachable(rc.jobs, rc.actors, a)
 		}
 	}
+}
+
+// stopUnreachable stops an actor, and tells its driver, because a background thread of the actor may still have had work to do.
+func stopUnreachable(jobs *jobTable, actors *actorTable, a *actor) {
+	jobs.warnOnce(a.job, "an idle actor of "+a.tmpl.name+" was stopped, because only unreachable actors held its handle.",
+		"If it must keep running, keep a handle or give it a name.")
+	actors.end(a, a.Identity().OutOfScope(), false)
 }
 
 // ownWorker returns the worker of a live actor that has a process to itself on this node, or nil.

@@ -54,7 +54,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.spillback = &spillback{shared: n.shared, loop: n.loop, tracing: n.tracing, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, streams: n.streams, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction}
 	n.groups = &placementGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, status: n.status, jobs: n.jobs, queries: n.queries, tasks: n.tasks, actors: n.actors, peers: n.peers, spillback: n.spillback, search: n.groupSearch, byID: make(map[[16]byte]*placementGroup)}
 	n.detachedGroups = &detachedGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, spillback: n.spillback, groups: n.groups, records: make(map[[16]byte]*mobulav1.DetachedGroup)}
-	n.reclaimer = &reclaimer{shared: n.shared, loop: n.loop, fanout: n.fanout, actors: n.actors, groups: n.groups}
+	n.reclaimer = &reclaimer{shared: n.shared, loop: n.loop, fanout: n.fanout, jobs: n.jobs, actors: n.actors, groups: n.groups}
 	n.collector = &handleCollector{shared: n.shared, reclaimer: n.reclaimer, loop: n.loop, actors: n.actors, groups: n.groups}
 	n.barrier = &commitBarrier{shared: n.shared, loop: n.loop, recorder: n.recorder, answers: n.answers}
 	n.lineageRecords = &lineageRecords{shared: n.shared, overflow: n.overflow, recorder: n.recorder, jobs: n.jobs, barrier: n.barrier}

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from support.eventually import eventually
-from support.nodes import nodes
+from support.nodes import logs, nodes
 
 import mobula
 from mobula.util import placement_group, placement_group_table
@@ -84,6 +84,7 @@ def test_a_cycle_of_actors_stops_unless_it_is_reachable_or_works(member: Any) ->
         pair(dropped, "dropped", *p)
     pair(dropped, "through a value", FAR, FAR)
     eventually(lambda: not remaining(), "the exit of the dropped pairs", pause=0.2)
+    assert "only unreachable actors held its handle" in logs()
     assert [case for case, process in alive.items() if not process.exists()] == []
     for a in [*held, *mobula.get(stored), *mobula.get(far.give.remote()), *map(mobula.get_actor, places)]:
         assert mobula.get(mobula.get(a.give.remote()).give.remote()) == a
