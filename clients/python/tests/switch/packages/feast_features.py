@@ -8,7 +8,8 @@ import pandas as pd
 from feast import Entity, FeatureStore, FeatureView, Field, FileSource, RepoConfig, ValueType
 from feast.types import Int64
 
-days = [datetime(2024, 1, day, tzinfo=UTC) for day in range(1, 6)]
+# Materialization drops the rows that are older than the time to live.
+days = [datetime.now(UTC).replace(microsecond=0) - timedelta(days=ago) for ago in range(5, 0, -1)]
 pd.DataFrame({"driver": [1, 1, 2, 2], "trips": [10, 11, 20, 21], "event_timestamp": [days[1], days[3]] * 2}).to_parquet("trips.parquet")
 config = RepoConfig(
     project="taxis",
