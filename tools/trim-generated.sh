@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Shortens the encoders and decoders that the plugin writes, all of which are linked into every user's program (see buf.gen.session.yaml):
 #  - UnmarshalVTUnsafe calls UnmarshalVT, but in the messages that are read in place;
-#  - requests and responses of the control plane, which gRPC decodes by reflection, do that here too;
+#  - requests and responses of the control plane, which gRPC encodes and decodes by reflection, do that here too;
 #  - errors are made, and unknown fields are kept, by functions that all decoders share;
 #  - tags, varints, strings and bytes are read, written and measured by functions that are not inlined, except in the messages that every task sends;
 #  - MarshalVT and MarshalToVT call functions that all messages share, with the same exception.
@@ -13,6 +13,8 @@ for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
     skip { skip = $0 != "}"; next }
     /^func \(m \*[A-Za-z_]+\) UnmarshalVTUnsafe/ && !/\*(Submit|RefArg|Value|Release)\)/ { body("m.UnmarshalVT(dAtA)"); next }
     FILENAME ~ /controlplane/ && /^func \(m \*[A-Za-z]+(Request|Response)\) UnmarshalVT/ { body("byReflection(dAtA, m)"); next }
+    FILENAME ~ /controlplane/ && /^func \(m \*[A-Za-z]+(Request|Response)\) MarshalToSizedBufferVT/ { body("encodeByReflection(dAtA, m)"); next }
+    FILENAME ~ /controlplane/ && /^func \(m \*[A-Za-z]+(Request|Response)\) SizeVT/ { body("sizeByReflection(m)"); next }
     /^func / { perTask = /\*(Submit|RefArg|Value|Block|Release|Execute|ResolvedArg|Done|Result|Get|Put)\)/ }
     !perTask && /^func \(m \*[A-Za-z]+\) MarshalVT\(/ {
       print; print "\tif m == nil {\n\t\treturn nil, nil\n\t}\n\treturn marshal(m)\n}"; skip = 1; next
@@ -24,6 +26,8 @@ for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
       print "\t\t\tfrom, postIndex, err := readSpan(dAtA, iNdEx)\n\t\t\tif err != nil {\n\t\t\t\treturn err\n\t\t\t}\n\t\t\tiNdEx = from"
       next
     }
+    !perTask && /^\t+if wireType != [0-9] \{$/ { print; getline; sub(/return .*/, "goto wrongType"); checksTypes = 1 }
+    checksTypes && /^\}$/ { print "wrongType:\n\treturn wrongTypeBefore(iNdEx)"; checksTypes = 0 }
     !perTask && /^\t\tvar wire uint64$/ {
       while ((getline) > 0 && $0 != "\t\tswitch fieldNum {") continue
       print "\t\tfieldNum, wireType, next, err := readTag(dAtA, iNdEx)\n\t\tif err != nil {\n\t\t\treturn err\n\t\t}\n\t\tiNdEx, _ = next, wireType"
@@ -87,8 +91,24 @@ func byReflection(data []byte, m proto.Message) error {
 }
 
 //go:noinline
+func sizeByReflection(m proto.Message) int { return proto.Size(m) }
+
+// encodeByReflection writes a message to the end of data.
+//
+//go:noinline
+func encodeByReflection(data []byte, m proto.Message) (int, error) {
+	encoded, err := proto.Marshal(m)
+	return copy(data[len(data)-len(encoded):], encoded), err
+}
+
+//go:noinline
 func wrongWireType(field string, wireType int) error {
 	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
+}
+
+//go:noinline
+func wrongTypeBefore(offset int) error {
+	return fmt.Errorf("proto: wrong wireType in the tag before offset %d", offset)
 }
 
 //go:noinline

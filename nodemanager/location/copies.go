@@ -94,7 +94,7 @@ func (o *Object) bestCopy(r Request) *replica {
 }
 
 // Check verifies the invariants of the object between two events, and returns an error if one is broken. It is for tests.
-func (o *Object) Check() error {
+func Check(o *Object) error {
 	waits := len(o.requests) > 0 || o.pull.state == Waiting
 	switch {
 	case waits && o.state != Asking && o.state != Moving:

@@ -10,7 +10,7 @@
 // named.
 //
 // The package is a pure state machine. Its methods are events, and they return the effects that the caller must perform. There is one
-// caller, which holds the node's lock. Every change of state goes through the table in transitions.go, and Object.Check verifies the
+// caller, which holds the node's lock. Every change of state goes through the table in transitions.go, and Check verifies the
 // invariants.
 //
 // The states of an Object. Every state leads to Local when the bytes arrive, and to Closed when the value is freed or lost:

@@ -95,7 +95,7 @@ func (m *model) answer(from, to int, number uint64, event func(*Object) []Effect
 
 func (m *model) apply(i int, effects []Effect) {
 	n := m.nodes[i]
-	if err := n.object.Check(); err != nil {
+	if err := Check(n.object); err != nil {
 		m.t.Fatalf("node %d: %v", i, err)
 	}
 	if !m.remote(i) {

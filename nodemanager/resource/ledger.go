@@ -226,8 +226,8 @@ func (l *Ledger) shortage(n need) Shortage {
 	return Shortage{Resource: l.Name(n.column), Column: n.column, Need: n.amount, Free: l.Free(n.column), Total: l.Total(n.column)}
 }
 
-// Check verifies the ledger's invariants; tests call it after every step.
-func (l *Ledger) Check() error {
+// CheckLedger verifies the ledger's invariants; tests call it after every step.
+func CheckLedger(l *Ledger) error {
 	for c := range l.total {
 		if l.free[c]+l.taken[c] != l.total[c] {
 			return fmt.Errorf("%s: free %d + taken %d is not total %d", l.set.names[c], l.free[c], l.taken[c], l.total[c])

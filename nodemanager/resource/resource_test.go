@@ -169,7 +169,7 @@ func TestFractionsShareOneDeviceAndWholeOnesStayWhole(t *testing.T) {
 	}
 	l.Release(half, Devices{{Column: GPU, Units: Unit / 2}})
 	take(Unit/2, 1, true)
-	if err := l.Check(); err != nil {
+	if err := CheckLedger(l); err != nil {
 		t.Error(err)
 	}
 }
@@ -215,7 +215,7 @@ func TestAnyAmountOfAnotherAcceleratorCanBeDeclaredAndReserved(t *testing.T) {
 		}
 		reserved, _ := l.Acquire(shape)
 		pool.Open(reserved)
-		if got, ok := pool.Bundle(1)[0].Acquire(shape); !ok || len(got) != 1+numbered || !slices.Equal(got, reserved) || l.Check() != nil {
+		if got, ok := pool.Bundle(1)[0].Acquire(shape); !ok || len(got) != 1+numbered || !slices.Equal(got, reserved) || CheckLedger(l) != nil {
 			t.Errorf("of %d units, %v are reserved and %v acquired", capacity, reserved, got)
 		}
 	}
@@ -333,7 +333,7 @@ func ledgerMachine(t *rapid.T) {
 			})
 		},
 		"": func(t *rapid.T) {
-			if err := l.Check(); err != nil {
+			if err := CheckLedger(l); err != nil {
 				t.Fatal(err)
 			}
 			checkAgainstHolds(t, l, holds)

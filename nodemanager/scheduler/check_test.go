@@ -9,7 +9,7 @@ import (
 
 // check verifies every invariant of the state from scratch. Tests call it after every event; it costs time linear in tasks.
 func (s *Scheduler) check() error {
-	if err := s.ledger.Check(); err != nil {
+	if err := resource.CheckLedger(s.ledger); err != nil {
 		return fmt.Errorf("ledger: %w", err)
 	}
 	sum := counts{taken: make([]int64, s.ledger.Columns())}

@@ -28,7 +28,7 @@ import (
 func checkLocations(n *Node) error {
 	for oid, t := range n.locations.byID {
 		local, upstream := t.state.State() == location.Local, n.remote.upstreamOf(t.object)
-		switch err := t.state.Check(); {
+		switch err := location.Check(t.state); {
 		case err != nil:
 			return fmt.Errorf("object %v: %w", oid, err)
 		case !t.object.Live() || t.object.Value() != t.value:

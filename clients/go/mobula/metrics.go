@@ -55,7 +55,7 @@ func record(ctx context.Context, m *usermetrics.Metric, value float64, labelValu
 	if rt == nil || m == nil {
 		return
 	}
-	if err := rt.Metrics.Record(m, value, labelValues); err != nil && m.FirstError() {
+	if err := usermetrics.Record(rt.Metrics, m, value, labelValues); err != nil && m.FirstError() {
 		core.Warn(err.Error())
 	}
 }

@@ -3714,25 +3714,7 @@ func (m *ApplyCommandsRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *ApplyCommandsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Batch != nil {
-		size, err := m.Batch.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *ApplyCommandsResponse) MarshalVT() (dAtA []byte, err error) {
@@ -3747,25 +3729,7 @@ func (m *ApplyCommandsResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *ApplyCommandsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Result != nil {
-		size, err := m.Result.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *GetRecordsRequest) MarshalVT() (dAtA []byte, err error) {
@@ -3780,32 +3744,7 @@ func (m *GetRecordsRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *GetRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Keys) > 0 {
-		for iNdEx := len(m.Keys) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Keys[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0x12
-		}
-	}
-	if m.Consistency != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Consistency))
-		i--
-		dAtA[i] = 0x8
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *GetRecordsResponse) MarshalVT() (dAtA []byte, err error) {
@@ -3820,32 +3759,7 @@ func (m *GetRecordsResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *GetRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Revision != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Revision))
-		i--
-		dAtA[i] = 0x10
-	}
-	if len(m.Records) > 0 {
-		for iNdEx := len(m.Records) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Records[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *ListRecordsRequest) MarshalVT() (dAtA []byte, err error) {
@@ -3860,65 +3774,7 @@ func (m *ListRecordsRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.KeysOnly {
-		i--
-		if m.KeysOnly {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x38
-	}
-	if len(m.JobId) > 0 {
-		i = writeSpan(dAtA, i, m.JobId)
-		i--
-		dAtA[i] = 0x32
-	}
-	if m.LiveOnly {
-		i--
-		if m.LiveOnly {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x28
-	}
-	if len(m.PageToken) > 0 {
-		i = writeSpan(dAtA, i, m.PageToken)
-		i--
-		dAtA[i] = 0x22
-	}
-	if m.PageSize != 0 {
-		i = writeVarint(dAtA, i, uint64(m.PageSize))
-		i--
-		dAtA[i] = 0x18
-	}
-	if m.Prefix != nil {
-		size, err := m.Prefix.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0x12
-	}
-	if m.Consistency != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Consistency))
-		i--
-		dAtA[i] = 0x8
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *ListRecordsResponse) MarshalVT() (dAtA []byte, err error) {
@@ -3933,37 +3789,7 @@ func (m *ListRecordsResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *ListRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Revision != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Revision))
-		i--
-		dAtA[i] = 0x18
-	}
-	if len(m.NextPageToken) > 0 {
-		i = writeSpan(dAtA, i, m.NextPageToken)
-		i--
-		dAtA[i] = 0x12
-	}
-	if len(m.Records) > 0 {
-		for iNdEx := len(m.Records) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Records[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *WatchRecordsRequest) MarshalVT() (dAtA []byte, err error) {
@@ -3978,45 +3804,7 @@ func (m *WatchRecordsRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *WatchRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Shard != nil {
-		i = writeVarint(dAtA, i, uint64(*m.Shard))
-		i--
-		dAtA[i] = 0x20
-	}
-	if m.IncludeExisting {
-		i--
-		if m.IncludeExisting {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x18
-	}
-	if m.AfterRevision != 0 {
-		i = writeVarint(dAtA, i, uint64(m.AfterRevision))
-		i--
-		dAtA[i] = 0x10
-	}
-	if m.Prefix != nil {
-		size, err := m.Prefix.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *WatchRecordsResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4031,52 +3819,7 @@ func (m *WatchRecordsResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *WatchRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Cut {
-		i--
-		if m.Cut {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x20
-	}
-	if m.Synced {
-		i--
-		if m.Synced {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x18
-	}
-	if m.Revision != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Revision))
-		i--
-		dAtA[i] = 0x10
-	}
-	if len(m.Events) > 0 {
-		for iNdEx := len(m.Events) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Events[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *RecordEvent) MarshalVT() (dAtA []byte, err error) {
@@ -4144,25 +3887,7 @@ func (m *WatchEffectsRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *WatchEffectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Node != nil {
-		size, err := m.Node.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *WatchEffectsResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4177,27 +3902,7 @@ func (m *WatchEffectsResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *WatchEffectsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Effects) > 0 {
-		for iNdEx := len(m.Effects) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Effects[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *GetShardRequest) MarshalVT() (dAtA []byte, err error) {
@@ -4212,30 +3917,7 @@ func (m *GetShardRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *GetShardRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Shard != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Shard))
-		i--
-		dAtA[i] = 0x10
-	}
-	if m.WithHash {
-		i--
-		if m.WithHash {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x8
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *GetShardResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4250,85 +3932,7 @@ func (m *GetShardResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Records) > 0 {
-		var pksize2 int
-		for _, num := range m.Records {
-			pksize2 += varintSize(uint64(num))
-		}
-		i -= pksize2
-		j1 := i
-		for _, num := range m.Records {
-			for num >= 1<<7 {
-				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
-				num >>= 7
-				j1++
-			}
-			dAtA[j1] = uint8(num)
-			j1++
-		}
-		i = writeVarint(dAtA, i, uint64(pksize2))
-		i--
-		dAtA[i] = 0x4a
-	}
-	if m.Limits != nil {
-		size, err := m.Limits.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0x42
-	}
-	if len(m.Hash) > 0 {
-		i = writeSpan(dAtA, i, m.Hash)
-		i--
-		dAtA[i] = 0x3a
-	}
-	if m.Leader {
-		i--
-		if m.Leader {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x30
-	}
-	if m.Term != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Term))
-		i--
-		dAtA[i] = 0x28
-	}
-	if m.AppliedIndex != 0 {
-		i = writeVarint(dAtA, i, uint64(m.AppliedIndex))
-		i--
-		dAtA[i] = 0x20
-	}
-	if m.Revision != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Revision))
-		i--
-		dAtA[i] = 0x18
-	}
-	if len(m.Slots) > 0 {
-		i = writeSpan(dAtA, i, m.Slots)
-		i--
-		dAtA[i] = 0x12
-	}
-	if m.Shard != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Shard))
-		i--
-		dAtA[i] = 0x8
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *BeatRequest) MarshalVT() (dAtA []byte, err error) {
@@ -4343,42 +3947,7 @@ func (m *BeatRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Queued != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Queued))
-		i--
-		dAtA[i] = 0x18
-	}
-	if len(m.Free) > 0 {
-		for iNdEx := len(m.Free) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Free[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0x12
-		}
-	}
-	if m.Ref != nil {
-		size, err := m.Ref.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *BeatResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4393,27 +3962,7 @@ func (m *BeatResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *BeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Servers) > 0 {
-		for iNdEx := len(m.Servers) - 1; iNdEx >= 0; iNdEx-- {
-			i = writeSpan(dAtA, i, m.Servers[iNdEx])
-			i--
-			dAtA[i] = 0x12
-		}
-	}
-	if m.LeaseNs != 0 {
-		i = writeVarint(dAtA, i, uint64(m.LeaseNs))
-		i--
-		dAtA[i] = 0x8
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *FindRoomRequest) MarshalVT() (dAtA []byte, err error) {
@@ -4428,71 +3977,7 @@ func (m *FindRoomRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Tasks != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Tasks))
-		i--
-		dAtA[i] = 0x38
-	}
-	if m.Nodes != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Nodes))
-		i--
-		dAtA[i] = 0x30
-	}
-	if len(m.NodeId) > 0 {
-		i = writeSpan(dAtA, i, m.NodeId)
-		i--
-		dAtA[i] = 0x2a
-	}
-	if len(m.Fallbacks) > 0 {
-		for iNdEx := len(m.Fallbacks) - 1; iNdEx >= 0; iNdEx-- {
-			i = writeSpan(dAtA, i, m.Fallbacks[iNdEx])
-			i--
-			dAtA[i] = 0x22
-		}
-	}
-	if len(m.Labels) > 0 {
-		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Labels[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0x1a
-		}
-	}
-	if len(m.Demand) > 0 {
-		for iNdEx := len(m.Demand) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Demand[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0x12
-		}
-	}
-	if m.From != nil {
-		size, err := m.From.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *FindRoomResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4507,27 +3992,7 @@ func (m *FindRoomResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *FindRoomResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Rooms) > 0 {
-		for iNdEx := len(m.Rooms) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Rooms[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *Room) MarshalVT() (dAtA []byte, err error) {
@@ -4590,81 +4055,7 @@ func (m *PlaceBundlesRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.MayWait {
-		i--
-		if m.MayWait {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x48
-	}
-	if m.Priority != 0 {
-		i = writeVarint(dAtA, i, uint64((uint32(m.Priority)<<1)^uint32((m.Priority>>31))))
-		i--
-		dAtA[i] = 0x40
-	}
-	if len(m.JobId) > 0 {
-		i = writeSpan(dAtA, i, m.JobId)
-		i--
-		dAtA[i] = 0x3a
-	}
-	if len(m.PlacementGroupId) > 0 {
-		i = writeSpan(dAtA, i, m.PlacementGroupId)
-		i--
-		dAtA[i] = 0x32
-	}
-	if len(m.Taken) > 0 {
-		for iNdEx := len(m.Taken) - 1; iNdEx >= 0; iNdEx-- {
-			i = writeSpan(dAtA, i, m.Taken[iNdEx])
-			i--
-			dAtA[i] = 0x2a
-		}
-	}
-	if len(m.Avoid) > 0 {
-		for iNdEx := len(m.Avoid) - 1; iNdEx >= 0; iNdEx-- {
-			i = writeSpan(dAtA, i, m.Avoid[iNdEx])
-			i--
-			dAtA[i] = 0x22
-		}
-	}
-	if m.Strategy != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Strategy))
-		i--
-		dAtA[i] = 0x18
-	}
-	if len(m.Bundles) > 0 {
-		for iNdEx := len(m.Bundles) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Bundles[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0x12
-		}
-	}
-	if m.From != nil {
-		size, err := m.From.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *BundleDemand) MarshalVT() (dAtA []byte, err error) {
@@ -4726,62 +4117,7 @@ func (m *PlaceBundlesResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if m.Waits {
-		i--
-		if m.Waits {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x28
-	}
-	if m.LabelsApplied {
-		i--
-		if m.LabelsApplied {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x20
-	}
-	if len(m.Reason) > 0 {
-		i = writeSpan(dAtA, i, m.Reason)
-		i--
-		dAtA[i] = 0x1a
-	}
-	if m.Never {
-		i--
-		if m.Never {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x10
-	}
-	if len(m.Rooms) > 0 {
-		for iNdEx := len(m.Rooms) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Rooms[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *GetLoadsRequest) MarshalVT() (dAtA []byte, err error) {
@@ -4796,15 +4132,7 @@ func (m *GetLoadsRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *GetLoadsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *GetLoadsResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4819,27 +4147,7 @@ func (m *GetLoadsResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *GetLoadsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Loads) > 0 {
-		for iNdEx := len(m.Loads) - 1; iNdEx >= 0; iNdEx-- {
-			size, err := m.Loads[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
-			if err != nil {
-				return 0, err
-			}
-			i -= size
-			i = writeVarint(dAtA, i, uint64(size))
-			i--
-			dAtA[i] = 0xa
-		}
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *NodeLoad) MarshalVT() (dAtA []byte, err error) {
@@ -4909,45 +4217,7 @@ func (m *JoinRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Build) > 0 {
-		i = writeSpan(dAtA, i, m.Build)
-		i--
-		dAtA[i] = 0x2a
-	}
-	if m.Ref != nil {
-		size, err := m.Ref.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
-		}
-		i -= size
-		i = writeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0x22
-	}
-	if len(m.SigningRequest) > 0 {
-		i = writeSpan(dAtA, i, m.SigningRequest)
-		i--
-		dAtA[i] = 0x1a
-	}
-	if len(m.Secret) > 0 {
-		i = writeSpan(dAtA, i, m.Secret)
-		i--
-		dAtA[i] = 0x12
-	}
-	if m.Protocol != 0 {
-		i = writeVarint(dAtA, i, uint64(m.Protocol))
-		i--
-		dAtA[i] = 0x8
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *JoinResponse) MarshalVT() (dAtA []byte, err error) {
@@ -4962,30 +4232,7 @@ func (m *JoinResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *JoinResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.NodeId) > 0 {
-		i = writeSpan(dAtA, i, m.NodeId)
-		i--
-		dAtA[i] = 0x1a
-	}
-	if len(m.Authority) > 0 {
-		i = writeSpan(dAtA, i, m.Authority)
-		i--
-		dAtA[i] = 0x12
-	}
-	if len(m.Certificate) > 0 {
-		i = writeSpan(dAtA, i, m.Certificate)
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *RenewRequest) MarshalVT() (dAtA []byte, err error) {
@@ -5000,20 +4247,7 @@ func (m *RenewRequest) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *RenewRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.SigningRequest) > 0 {
-		i = writeSpan(dAtA, i, m.SigningRequest)
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *RenewResponse) MarshalVT() (dAtA []byte, err error) {
@@ -5028,20 +4262,7 @@ func (m *RenewResponse) MarshalToVT(dAtA []byte) (int, error) {
 }
 
 func (m *RenewResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	i = writeRaw(dAtA, i, m.unknownFields)
-	if len(m.Certificate) > 0 {
-		i = writeSpan(dAtA, i, m.Certificate)
-		i--
-		dAtA[i] = 0xa
-	}
-	return len(dAtA) - i, nil
+	return encodeByReflection(dAtA, m)
 }
 
 func (m *RecordKey) SizeVT() (n int) {
@@ -7018,174 +6239,35 @@ func (m *SnapshotTrailer) SizeVT() (n int) {
 }
 
 func (m *ApplyCommandsRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Batch != nil {
-		l = m.Batch.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *ApplyCommandsResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Result != nil {
-		l = m.Result.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *GetRecordsRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Consistency != 0 {
-		n += 1 + varintSize(uint64(m.Consistency))
-	}
-	if len(m.Keys) > 0 {
-		for _, e := range m.Keys {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *GetRecordsResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Records) > 0 {
-		for _, e := range m.Records {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if m.Revision != 0 {
-		n += 1 + varintSize(uint64(m.Revision))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *ListRecordsRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Consistency != 0 {
-		n += 1 + varintSize(uint64(m.Consistency))
-	}
-	if m.Prefix != nil {
-		l = m.Prefix.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.PageSize != 0 {
-		n += 1 + varintSize(uint64(m.PageSize))
-	}
-	l = len(m.PageToken)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.LiveOnly {
-		n += 2
-	}
-	l = len(m.JobId)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.KeysOnly {
-		n += 2
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *ListRecordsResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Records) > 0 {
-		for _, e := range m.Records {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	l = len(m.NextPageToken)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.Revision != 0 {
-		n += 1 + varintSize(uint64(m.Revision))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *WatchRecordsRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Prefix != nil {
-		l = m.Prefix.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.AfterRevision != 0 {
-		n += 1 + varintSize(uint64(m.AfterRevision))
-	}
-	if m.IncludeExisting {
-		n += 2
-	}
-	if m.Shard != nil {
-		n += 1 + varintSize(uint64(*m.Shard))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *WatchRecordsResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Events) > 0 {
-		for _, e := range m.Events {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if m.Revision != 0 {
-		n += 1 + varintSize(uint64(m.Revision))
-	}
-	if m.Synced {
-		n += 2
-	}
-	if m.Cut {
-		n += 2
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *RecordEvent) SizeVT() (n int) {
@@ -7213,193 +6295,35 @@ func (m *RecordEvent) SizeVT() (n int) {
 }
 
 func (m *WatchEffectsRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Node != nil {
-		l = m.Node.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *WatchEffectsResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Effects) > 0 {
-		for _, e := range m.Effects {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *GetShardRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.WithHash {
-		n += 2
-	}
-	if m.Shard != 0 {
-		n += 1 + varintSize(uint64(m.Shard))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *GetShardResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Shard != 0 {
-		n += 1 + varintSize(uint64(m.Shard))
-	}
-	l = len(m.Slots)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.Revision != 0 {
-		n += 1 + varintSize(uint64(m.Revision))
-	}
-	if m.AppliedIndex != 0 {
-		n += 1 + varintSize(uint64(m.AppliedIndex))
-	}
-	if m.Term != 0 {
-		n += 1 + varintSize(uint64(m.Term))
-	}
-	if m.Leader {
-		n += 2
-	}
-	l = len(m.Hash)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.Limits != nil {
-		l = m.Limits.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if len(m.Records) > 0 {
-		l = 0
-		for _, e := range m.Records {
-			l += varintSize(uint64(e))
-		}
-		n += 1 + varintSize(uint64(l)) + l
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *BeatRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Ref != nil {
-		l = m.Ref.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if len(m.Free) > 0 {
-		for _, e := range m.Free {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if m.Queued != 0 {
-		n += 1 + varintSize(uint64(m.Queued))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *BeatResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.LeaseNs != 0 {
-		n += 1 + varintSize(uint64(m.LeaseNs))
-	}
-	if len(m.Servers) > 0 {
-		for _, s := range m.Servers {
-			l = len(s)
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *FindRoomRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.From != nil {
-		l = m.From.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if len(m.Demand) > 0 {
-		for _, e := range m.Demand {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if len(m.Labels) > 0 {
-		for _, e := range m.Labels {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if len(m.Fallbacks) > 0 {
-		for _, s := range m.Fallbacks {
-			l = len(s)
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	l = len(m.NodeId)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.Nodes != 0 {
-		n += 1 + varintSize(uint64(m.Nodes))
-	}
-	if m.Tasks != 0 {
-		n += 1 + varintSize(uint64(m.Tasks))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *FindRoomResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Rooms) > 0 {
-		for _, e := range m.Rooms {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *Room) SizeVT() (n int) {
@@ -7428,52 +6352,7 @@ func (m *Room) SizeVT() (n int) {
 }
 
 func (m *PlaceBundlesRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.From != nil {
-		l = m.From.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if len(m.Bundles) > 0 {
-		for _, e := range m.Bundles {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if m.Strategy != 0 {
-		n += 1 + varintSize(uint64(m.Strategy))
-	}
-	if len(m.Avoid) > 0 {
-		for _, b := range m.Avoid {
-			l = len(b)
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if len(m.Taken) > 0 {
-		for _, b := range m.Taken {
-			l = len(b)
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	l = len(m.PlacementGroupId)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	l = len(m.JobId)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.Priority != 0 {
-		n += 1 + protohelpers.SizeOfZigzag(uint64(m.Priority))
-	}
-	if m.MayWait {
-		n += 2
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *BundleDemand) SizeVT() (n int) {
@@ -7499,58 +6378,15 @@ func (m *BundleDemand) SizeVT() (n int) {
 }
 
 func (m *PlaceBundlesResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Rooms) > 0 {
-		for _, e := range m.Rooms {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	if m.Never {
-		n += 2
-	}
-	l = len(m.Reason)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.LabelsApplied {
-		n += 2
-	}
-	if m.Waits {
-		n += 2
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *GetLoadsRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *GetLoadsResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if len(m.Loads) > 0 {
-		for _, e := range m.Loads {
-			l = e.SizeVT()
-			n += 1 + l + varintSize(uint64(l))
-		}
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *NodeLoad) SizeVT() (n int) {
@@ -7580,82 +6416,19 @@ func (m *NodeLoad) SizeVT() (n int) {
 }
 
 func (m *JoinRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	if m.Protocol != 0 {
-		n += 1 + varintSize(uint64(m.Protocol))
-	}
-	l = len(m.Secret)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	l = len(m.SigningRequest)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	if m.Ref != nil {
-		l = m.Ref.SizeVT()
-		n += 1 + l + varintSize(uint64(l))
-	}
-	l = len(m.Build)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *JoinResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	l = len(m.Certificate)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	l = len(m.Authority)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	l = len(m.NodeId)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *RenewRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	l = len(m.SigningRequest)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *RenewResponse) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	l = len(m.Certificate)
-	if l > 0 {
-		n += 1 + l + varintSize(uint64(l))
-	}
-	n += len(m.unknownFields)
-	return n
+	return sizeByReflection(m)
 }
 
 func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
@@ -7671,7 +6444,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Table", wireType)
+				goto wrongType
 			}
 			m.Table = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7682,7 +6455,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7693,7 +6466,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7704,7 +6477,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7726,6 +6499,8 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Record) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7740,7 +6515,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7761,7 +6536,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Job", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7782,7 +6557,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Actor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7803,7 +6578,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7824,7 +6599,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Function", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7845,7 +6620,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7866,7 +6641,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Lineage", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7898,6 +6673,8 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7912,7 +6689,7 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("NodeId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7923,7 +6700,7 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Epoch", wireType)
+				goto wrongType
 			}
 			m.Epoch = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7945,6 +6722,8 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Cause) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7959,7 +6738,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Kind", wireType)
+				goto wrongType
 			}
 			m.Kind = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7970,7 +6749,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Message", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7981,7 +6760,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7997,7 +6776,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("ExitStatusUnknown", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8020,6 +6799,8 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8034,7 +6815,7 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8045,7 +6826,7 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Units", wireType)
+				goto wrongType
 			}
 			m.Units = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8108,7 +6889,7 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Tasks", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8133,6 +6914,8 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8147,7 +6930,7 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8158,7 +6941,7 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Priority", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8171,7 +6954,7 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 			m.Priority = v
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Units", wireType)
+				goto wrongType
 			}
 			m.Units = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8193,6 +6976,8 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8207,7 +6992,7 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8218,7 +7003,7 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8240,6 +7025,8 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8254,7 +7041,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Ref", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8270,7 +7057,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Status", wireType)
+				goto wrongType
 			}
 			m.Status = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8281,7 +7068,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8292,7 +7079,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Hostname", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8303,7 +7090,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Build", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8314,7 +7101,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8325,7 +7112,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Resources", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8339,7 +7126,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("Labels", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8353,7 +7140,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("RegisteredUnixNs", wireType)
+				goto wrongType
 			}
 			m.RegisteredUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8364,7 +7151,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("EndedUnixNs", wireType)
+				goto wrongType
 			}
 			m.EndedUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8375,7 +7162,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("EndedRevision", wireType)
+				goto wrongType
 			}
 			m.EndedRevision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8386,7 +7173,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8402,7 +7189,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return wrongWireType("DrainReason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8424,6 +7211,8 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8438,7 +7227,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8449,7 +7238,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Status", wireType)
+				goto wrongType
 			}
 			m.Status = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8460,7 +7249,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8471,7 +7260,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Program", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8482,7 +7271,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Language", wireType)
+				goto wrongType
 			}
 			m.Language = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8493,7 +7282,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8504,7 +7293,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8520,7 +7309,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("StartedUnixNs", wireType)
+				goto wrongType
 			}
 			m.StartedUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8531,7 +7320,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("EndedUnixNs", wireType)
+				goto wrongType
 			}
 			m.EndedUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8542,7 +7331,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("EndedRevision", wireType)
+				goto wrongType
 			}
 			m.EndedRevision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8553,7 +7342,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8580,6 +7369,8 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8594,7 +7385,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8605,7 +7396,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8616,7 +7407,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Status", wireType)
+				goto wrongType
 			}
 			m.Status = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8627,7 +7418,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Class", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8638,7 +7429,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8649,7 +7440,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8660,7 +7451,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("Detached", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8672,7 +7463,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("MaxRestarts", wireType)
+				goto wrongType
 			}
 			m.MaxRestarts = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8683,7 +7474,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("Restarts", wireType)
+				goto wrongType
 			}
 			m.Restarts = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8694,7 +7485,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("Incarnation", wireType)
+				goto wrongType
 			}
 			m.Incarnation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8705,7 +7496,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8721,7 +7512,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("WorkerId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8732,7 +7523,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8743,7 +7534,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("Spec", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8754,7 +7545,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return wrongWireType("CreatedUnixNs", wireType)
+				goto wrongType
 			}
 			m.CreatedUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8765,7 +7556,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 16:
 			if wireType != 0 {
-				return wrongWireType("EndedUnixNs", wireType)
+				goto wrongType
 			}
 			m.EndedUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8776,7 +7567,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 17:
 			if wireType != 0 {
-				return wrongWireType("EndedRevision", wireType)
+				goto wrongType
 			}
 			m.EndedRevision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8787,7 +7578,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 18:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8803,7 +7594,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
-				return wrongWireType("Home", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8819,7 +7610,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 20:
 			if wireType != 0 {
-				return wrongWireType("Spared", wireType)
+				goto wrongType
 			}
 			m.Spared = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8841,6 +7632,8 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8855,7 +7648,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8866,7 +7659,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8877,7 +7670,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8888,7 +7681,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Actor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8915,6 +7708,8 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8929,7 +7724,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8940,7 +7735,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8951,7 +7746,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Fingerprint", wireType)
+				goto wrongType
 			}
 			m.Fingerprint = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8962,7 +7757,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Language", wireType)
+				goto wrongType
 			}
 			m.Language = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8973,7 +7768,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Signature", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8984,7 +7779,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Schema", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9006,6 +7801,8 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9020,7 +7817,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9031,7 +7828,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9042,7 +7839,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9053,7 +7850,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9075,6 +7872,8 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Will) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9089,7 +7888,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9100,7 +7899,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Submit", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9111,7 +7910,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Template", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9122,7 +7921,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Needs", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9144,6 +7943,8 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9158,7 +7959,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Hello", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9169,7 +7970,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Template", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9180,7 +7981,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Submit", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9191,7 +7992,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Puts", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9203,7 +8004,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Borrowed", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9225,6 +8026,8 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9239,7 +8042,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Request", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9255,7 +8058,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9266,7 +8069,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Owner", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9282,7 +8085,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("BundleNodes", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9294,7 +8097,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("RequestWithSelectors", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9321,6 +8124,8 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9335,7 +8140,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("TaskId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9346,7 +8151,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9357,7 +8162,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Spec", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9379,6 +8184,8 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Command) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9393,7 +8200,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Sequence", wireType)
+				goto wrongType
 			}
 			m.Sequence = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9404,7 +8211,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("RegisterNode", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9425,7 +8232,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("DrainNode", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9446,7 +8253,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("MarkNodeDead", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9467,7 +8274,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("StartJob", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9488,7 +8295,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("FinishJob", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9509,7 +8316,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("CreateActor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9530,7 +8337,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("MarkActorAlive", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9551,7 +8358,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("MarkActorDead", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9572,7 +8379,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return wrongWireType("EndActor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9593,7 +8400,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 2 {
-				return wrongWireType("PutFunctions", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9614,7 +8421,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("PutKey", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9635,7 +8442,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return wrongWireType("DeleteKey", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9656,7 +8463,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("PutLineage", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9677,7 +8484,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
-				return wrongWireType("DeleteLineage", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9698,7 +8505,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return wrongWireType("AckEffects", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9719,7 +8526,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
-				return wrongWireType("SetLimits", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9740,7 +8547,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 18:
 			if wireType != 2 {
-				return wrongWireType("SetLayout", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9761,7 +8568,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
-				return wrongWireType("Split", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9782,7 +8589,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 20:
 			if wireType != 2 {
-				return wrongWireType("Adopt", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9803,7 +8610,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 21:
 			if wireType != 2 {
-				return wrongWireType("Mirror", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9824,7 +8631,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 2 {
-				return wrongWireType("InheritActor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9856,6 +8663,8 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9870,7 +8679,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Ref", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9886,7 +8695,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9897,7 +8706,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Hostname", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9908,7 +8717,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Build", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9919,7 +8728,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9930,7 +8739,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Resources", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9944,7 +8753,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Labels", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9969,6 +8778,8 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9983,7 +8794,7 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Ref", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9999,7 +8810,7 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10021,6 +8832,8 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10035,7 +8848,7 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Ref", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10051,7 +8864,7 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10078,6 +8891,8 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10092,7 +8907,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10103,7 +8918,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10114,7 +8929,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Program", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10125,7 +8940,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Language", wireType)
+				goto wrongType
 			}
 			m.Language = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10136,7 +8951,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10147,7 +8962,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10174,6 +8989,8 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10188,7 +9005,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10199,7 +9016,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Status", wireType)
+				goto wrongType
 			}
 			m.Status = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10210,7 +9027,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10237,6 +9054,8 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10251,7 +9070,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10262,7 +9081,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10273,7 +9092,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Class", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10284,7 +9103,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10295,7 +9114,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10306,7 +9125,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Detached", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10318,7 +9137,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("MaxRestarts", wireType)
+				goto wrongType
 			}
 			m.MaxRestarts = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10329,7 +9148,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10345,7 +9164,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("Spec", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10356,7 +9175,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("GetIfExists", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10379,6 +9198,8 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10393,7 +9214,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10404,7 +9225,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Incarnation", wireType)
+				goto wrongType
 			}
 			m.Incarnation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10415,7 +9236,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10431,7 +9252,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("WorkerId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10442,7 +9263,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10464,6 +9285,8 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10478,7 +9301,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10489,7 +9312,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Incarnation", wireType)
+				goto wrongType
 			}
 			m.Incarnation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10500,7 +9323,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10516,7 +9339,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("NoRestart", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10539,6 +9362,8 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10553,7 +9378,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10564,7 +9389,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("NoRestart", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10576,7 +9401,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			m.NoRestart = bool(v != 0)
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10598,6 +9423,8 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10612,7 +9439,7 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Functions", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10637,6 +9464,8 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10651,7 +9480,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10662,7 +9491,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10673,7 +9502,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10684,7 +9513,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Condition", wireType)
+				goto wrongType
 			}
 			m.Condition = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10695,7 +9524,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10706,7 +9535,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("UseReserve", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10729,6 +9558,8 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10743,7 +9574,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10754,7 +9585,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10765,7 +9596,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10787,6 +9618,8 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10801,7 +9634,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10812,7 +9645,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("From", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10823,7 +9656,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10839,7 +9672,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10850,7 +9683,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("SpareShutdown", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10873,6 +9706,8 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10887,7 +9722,7 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Records", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10912,6 +9747,8 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10926,7 +9763,7 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("TaskIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10948,6 +9785,8 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10962,7 +9801,7 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10978,7 +9817,7 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Through", wireType)
+				goto wrongType
 			}
 			m.Through = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11000,6 +9839,8 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11014,7 +9855,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("DeadNodes", wireType)
+				goto wrongType
 			}
 			m.DeadNodes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11025,7 +9866,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("EndedJobs", wireType)
+				goto wrongType
 			}
 			m.EndedJobs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11036,7 +9877,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("DeadActors", wireType)
+				goto wrongType
 			}
 			m.DeadActors = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11047,7 +9888,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Clients", wireType)
+				goto wrongType
 			}
 			m.Clients = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11058,7 +9899,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("ResultsPerClient", wireType)
+				goto wrongType
 			}
 			m.ResultsPerClient = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11069,7 +9910,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("KeyBytes", wireType)
+				goto wrongType
 			}
 			m.KeyBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11080,7 +9921,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("LineageBytes", wireType)
+				goto wrongType
 			}
 			m.LineageBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11091,7 +9932,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("Effects", wireType)
+				goto wrongType
 			}
 			m.Effects = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11102,7 +9943,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("LiveActors", wireType)
+				goto wrongType
 			}
 			m.LiveActors = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11113,7 +9954,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("FunctionsPerJob", wireType)
+				goto wrongType
 			}
 			m.FunctionsPerJob = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11124,7 +9965,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("Results", wireType)
+				goto wrongType
 			}
 			m.Results = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11146,6 +9987,8 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11160,7 +10003,7 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Limits", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11187,6 +10030,8 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11201,7 +10046,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11212,7 +10057,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11223,7 +10068,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11234,7 +10079,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Status", wireType)
+				goto wrongType
 			}
 			m.Status = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11256,6 +10101,8 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Layout) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11270,7 +10117,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11281,7 +10128,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Servers", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11295,7 +10142,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Removed", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11306,7 +10153,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Shards", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11331,6 +10178,8 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11345,7 +10194,7 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Founders", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11356,7 +10205,7 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Serving", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11379,6 +10228,8 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11393,7 +10244,7 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Layout", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11420,6 +10271,8 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Split) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11434,7 +10287,7 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Child", wireType)
+				goto wrongType
 			}
 			m.Child = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11445,7 +10298,7 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Adopted", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11468,6 +10321,8 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11482,7 +10337,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Attempt", wireType)
+				goto wrongType
 			}
 			m.Attempt = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11493,7 +10348,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Part", wireType)
+				goto wrongType
 			}
 			m.Part = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11504,7 +10359,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Records", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11529,6 +10384,8 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11543,7 +10400,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Revision", wireType)
+				goto wrongType
 			}
 			m.Revision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11554,7 +10411,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Records", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11568,7 +10425,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Partial", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11580,7 +10437,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			m.Partial = bool(v != 0)
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Limits", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11607,6 +10464,8 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11621,7 +10480,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Code", wireType)
+				goto wrongType
 			}
 			m.Code = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11632,7 +10491,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Message", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11643,7 +10502,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Revision", wireType)
+				goto wrongType
 			}
 			m.Revision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11654,7 +10513,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Epoch", wireType)
+				goto wrongType
 			}
 			m.Epoch = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11665,7 +10524,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11676,7 +10535,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Existed", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11688,7 +10547,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			m.Existed = bool(v != 0)
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11699,7 +10558,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("Incarnation", wireType)
+				goto wrongType
 			}
 			m.Incarnation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11710,7 +10569,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("Spared", wireType)
+				goto wrongType
 			}
 			m.Spared = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11732,6 +10591,8 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Batch) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11746,7 +10607,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ClientId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11757,7 +10618,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Acked", wireType)
+				goto wrongType
 			}
 			m.Acked = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11768,7 +10629,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Commands", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11793,6 +10654,8 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11807,7 +10670,7 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Results", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11832,6 +10695,8 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11846,7 +10711,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11857,7 +10722,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("TimeUnixNs", wireType)
+				goto wrongType
 			}
 			m.TimeUnixNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11868,7 +10733,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Batches", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11893,6 +10758,8 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Effect) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11907,7 +10774,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11918,7 +10785,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11934,7 +10801,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Drain", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11955,7 +10822,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("EndActor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11976,7 +10843,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("EndJob", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12008,6 +10875,8 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12022,7 +10891,7 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12044,6 +10913,8 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12058,7 +10929,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12069,7 +10940,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Incarnation", wireType)
+				goto wrongType
 			}
 			m.Incarnation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12080,7 +10951,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12102,6 +10973,8 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12116,7 +10989,7 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12138,6 +11011,8 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12152,7 +11027,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ClientId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12163,7 +11038,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Floor", wireType)
+				goto wrongType
 			}
 			m.Floor = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12174,7 +11049,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("LastBatch", wireType)
+				goto wrongType
 			}
 			m.LastBatch = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12185,7 +11060,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Results", wireType)
+				goto wrongType
 			}
 			m.Results = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12207,6 +11082,8 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12221,7 +11098,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ClientId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12232,7 +11109,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Sequence", wireType)
+				goto wrongType
 			}
 			m.Sequence = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12243,7 +11120,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Result", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12270,6 +11147,8 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12284,7 +11163,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Shard", wireType)
+				goto wrongType
 			}
 			m.Shard = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12295,7 +11174,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Slots", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12306,7 +11185,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Revision", wireType)
+				goto wrongType
 			}
 			m.Revision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12317,7 +11196,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("LastEffect", wireType)
+				goto wrongType
 			}
 			m.LastEffect = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12328,7 +11207,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Batches", wireType)
+				goto wrongType
 			}
 			m.Batches = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12339,7 +11218,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Limits", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12355,7 +11234,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("SweepingJobs", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12366,7 +11245,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("Layout", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12382,7 +11261,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("ClusterRevision", wireType)
+				goto wrongType
 			}
 			m.ClusterRevision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12393,7 +11272,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("AdoptAttempt", wireType)
+				goto wrongType
 			}
 			m.AdoptAttempt = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12404,7 +11283,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("AdoptParts", wireType)
+				goto wrongType
 			}
 			m.AdoptParts = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12426,6 +11305,8 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12440,7 +11321,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Header", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12461,7 +11342,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Record", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12482,7 +11363,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Client", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12503,7 +11384,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Result", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12524,7 +11405,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Effect", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12545,7 +11426,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Trailer", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12566,7 +11447,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Journal", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12598,6 +11479,8 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -12612,7 +11495,7 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Frames", wireType)
+				goto wrongType
 			}
 			m.Frames = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12623,7 +11506,7 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Hash", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12645,6 +11528,8 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ApplyCommandsRequest) UnmarshalVT(dAtA []byte) error {
 	return byReflection(dAtA, m)
@@ -12683,7 +11568,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Type", wireType)
+				goto wrongType
 			}
 			m.Type = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12694,7 +11579,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12710,7 +11595,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Record", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12726,7 +11611,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Revision", wireType)
+				goto wrongType
 			}
 			m.Revision = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12748,6 +11633,8 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *WatchEffectsRequest) UnmarshalVT(dAtA []byte) error {
 	return byReflection(dAtA, m)
@@ -12786,7 +11673,7 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Ref", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12802,7 +11689,7 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12813,7 +11700,7 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Hostname", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12824,7 +11711,7 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Tasks", wireType)
+				goto wrongType
 			}
 			m.Tasks = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12846,6 +11733,8 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *PlaceBundlesRequest) UnmarshalVT(dAtA []byte) error {
 	return byReflection(dAtA, m)
@@ -12863,7 +11752,7 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Demand", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12877,7 +11766,7 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Labels", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12902,6 +11791,8 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *PlaceBundlesResponse) UnmarshalVT(dAtA []byte) error {
 	return byReflection(dAtA, m)
@@ -12925,7 +11816,7 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Ref", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12941,7 +11832,7 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Free", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -12955,7 +11846,7 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Queued", wireType)
+				goto wrongType
 			}
 			m.Queued = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12966,7 +11857,7 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("AgeNs", wireType)
+				goto wrongType
 			}
 			m.AgeNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -12988,6 +11879,8 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *JoinRequest) UnmarshalVT(dAtA []byte) error {
 	return byReflection(dAtA, m)

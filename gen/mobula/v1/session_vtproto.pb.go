@@ -5488,7 +5488,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5499,7 +5499,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Fingerprint", wireType)
+				goto wrongType
 			}
 			m.Fingerprint = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5510,7 +5510,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Signature", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5532,6 +5532,8 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Hello) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -5546,7 +5548,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("ProtocolVersion", wireType)
+				goto wrongType
 			}
 			m.ProtocolVersion = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5557,7 +5559,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Build", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5568,7 +5570,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Role", wireType)
+				goto wrongType
 			}
 			m.Role = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5579,7 +5581,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Secret", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5590,7 +5592,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5601,7 +5603,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Language", wireType)
+				goto wrongType
 			}
 			m.Language = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5612,7 +5614,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("LanguageVersion", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5623,7 +5625,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("Program", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5634,7 +5636,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5645,7 +5647,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return wrongWireType("Functions", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5659,7 +5661,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("ResultCreditBytes", wireType)
+				goto wrongType
 			}
 			m.ResultCreditBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5670,7 +5672,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return wrongWireType("HasExecutable", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5682,7 +5684,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.HasExecutable = bool(v != 0)
 		case 13:
 			if wireType != 2 {
-				return wrongWireType("WorkerArgs", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5693,7 +5695,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("WorkingDir", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5704,7 +5706,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
-				return wrongWireType("WorkerEnv", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5787,7 +5789,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return wrongWireType("WorkerId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5798,7 +5800,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 0 {
-				return wrongWireType("OwnsNode", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5810,7 +5812,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.OwnsNode = bool(v != 0)
 		case 18:
 			if wireType != 0 {
-				return wrongWireType("WantsLogs", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5822,7 +5824,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.WantsLogs = bool(v != 0)
 		case 19:
 			if wireType != 0 {
-				return wrongWireType("ReadsFiles", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5834,7 +5836,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ReadsFiles = bool(v != 0)
 		case 20:
 			if wireType != 0 {
-				return wrongWireType("Unpins", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5846,7 +5848,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Unpins = bool(v != 0)
 		case 21:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5857,7 +5859,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5868,7 +5870,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 23:
 			if wireType != 0 {
-				return wrongWireType("SendsExecutable", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5880,7 +5882,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.SendsExecutable = bool(v != 0)
 		case 24:
 			if wireType != 2 {
-				return wrongWireType("ExecutableHash", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5891,7 +5893,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
-				return wrongWireType("DriverNodeId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5902,7 +5904,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 26:
 			if wireType != 2 {
-				return wrongWireType("DriverNodeAddress", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5913,7 +5915,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 27:
 			if wireType != 0 {
-				return wrongWireType("ReplacesHome", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5925,7 +5927,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ReplacesHome = bool(v != 0)
 		case 28:
 			if wireType != 0 {
-				return wrongWireType("Locates", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5937,7 +5939,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Locates = bool(v != 0)
 		case 29:
 			if wireType != 2 {
-				return wrongWireType("LinkId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5948,7 +5950,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 40:
 			if wireType != 2 {
-				return wrongWireType("ClosedLinkIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -5959,7 +5961,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 41:
 			if wireType != 0 {
-				return wrongWireType("UsesPermits", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5971,7 +5973,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.UsesPermits = bool(v != 0)
 		case 42:
 			if wireType != 0 {
-				return wrongWireType("Priority", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -5995,6 +5997,8 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Limits) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -6009,7 +6013,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("FrameBytes", wireType)
+				goto wrongType
 			}
 			m.FrameBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6020,7 +6024,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("InlineBytes", wireType)
+				goto wrongType
 			}
 			m.InlineBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6031,7 +6035,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("NameBytes", wireType)
+				goto wrongType
 			}
 			m.NameBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6042,7 +6046,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Args", wireType)
+				goto wrongType
 			}
 			m.Args = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6053,7 +6057,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Returns", wireType)
+				goto wrongType
 			}
 			m.Returns = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6064,7 +6068,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("RefsPerValue", wireType)
+				goto wrongType
 			}
 			m.RefsPerValue = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6075,7 +6079,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("JobBytes", wireType)
+				goto wrongType
 			}
 			m.JobBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6086,7 +6090,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("JobTasks", wireType)
+				goto wrongType
 			}
 			m.JobTasks = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6097,7 +6101,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("StoreBytes", wireType)
+				goto wrongType
 			}
 			m.StoreBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6119,6 +6123,8 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -6133,7 +6139,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("NodeId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6144,7 +6150,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("SessionId", wireType)
+				goto wrongType
 			}
 			m.SessionId = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6155,7 +6161,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("JobId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6166,7 +6172,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("IdRoot", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6177,7 +6183,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Build", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6188,7 +6194,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Limits", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6204,7 +6210,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("CreditBytes", wireType)
+				goto wrongType
 			}
 			m.CreditBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6215,7 +6221,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("CreditCount", wireType)
+				goto wrongType
 			}
 			m.CreditCount = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6226,7 +6232,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6237,7 +6243,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6248,7 +6254,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("NodePid", wireType)
+				goto wrongType
 			}
 			m.NodePid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6259,7 +6265,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return wrongWireType("ItemCreditBytes", wireType)
+				goto wrongType
 			}
 			m.ItemCreditBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6270,7 +6276,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 2 {
-				return wrongWireType("NetworkAddress", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6281,7 +6287,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("ClusterId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6292,7 +6298,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return wrongWireType("Locates", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6304,7 +6310,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Locates = bool(v != 0)
 		case 16:
 			if wireType != 0 {
-				return wrongWireType("Fences", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6316,7 +6322,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Fences = bool(v != 0)
 		case 17:
 			if wireType != 0 {
-				return wrongWireType("BundleSelectors", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6328,7 +6334,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.BundleSelectors = bool(v != 0)
 		case 18:
 			if wireType != 0 {
-				return wrongWireType("SubmitNames", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6340,7 +6346,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.SubmitNames = bool(v != 0)
 		case 19:
 			if wireType != 0 {
-				return wrongWireType("Priorities", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6363,6 +6369,8 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Refused) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -6377,7 +6385,7 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Error", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6404,6 +6412,8 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -6418,7 +6428,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6429,7 +6439,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Error", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6445,7 +6455,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("ExitStatusUnknown", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6468,6 +6478,8 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -6482,7 +6494,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -6493,7 +6505,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Location", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -6515,6 +6527,8 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Submit) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7109,7 +7123,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7120,7 +7134,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Pin", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7143,6 +7157,8 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Release) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7331,7 +7347,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7342,7 +7358,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Force", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7354,7 +7370,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			m.Force = bool(v != 0)
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Recursive", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7377,6 +7393,8 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7391,7 +7409,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7402,7 +7420,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("NoRestart", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7425,6 +7443,8 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Credit) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7439,7 +7459,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Acked", wireType)
+				goto wrongType
 			}
 			m.Acked = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7450,7 +7470,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Bytes", wireType)
+				goto wrongType
 			}
 			m.Bytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7461,7 +7481,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Count", wireType)
+				goto wrongType
 			}
 			m.Count = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7472,7 +7492,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("ItemBytes", wireType)
+				goto wrongType
 			}
 			m.ItemBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7483,7 +7503,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Overflowing", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7506,6 +7526,8 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7520,7 +7542,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Template", wireType)
+				goto wrongType
 			}
 			m.Template = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7531,7 +7553,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Tasks", wireType)
+				goto wrongType
 			}
 			m.Tasks = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7542,7 +7564,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Asks", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7554,7 +7576,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Asks = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Draining", wireType)
+				goto wrongType
 			}
 			m.Draining = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7565,7 +7587,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Refusal", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7581,7 +7603,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Concurrent", wireType)
+				goto wrongType
 			}
 			m.Concurrent = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7592,7 +7614,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("Overdue", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7604,7 +7626,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Overdue = bool(v != 0)
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("Recall", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7616,7 +7638,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Recall = bool(v != 0)
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("UseOwnBundles", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7628,7 +7650,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.UseOwnBundles = bool(v != 0)
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("AskedNs", wireType)
+				goto wrongType
 			}
 			m.AskedNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7639,7 +7661,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("RoundTripNs", wireType)
+				goto wrongType
 			}
 			m.RoundTripNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7650,7 +7672,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return wrongWireType("StandbyLimit", wireType)
+				goto wrongType
 			}
 			m.StandbyLimit = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7661,7 +7683,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 0 {
-				return wrongWireType("StandbyWaitNs", wireType)
+				goto wrongType
 			}
 			m.StandbyWaitNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7672,7 +7694,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("Ahead", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7694,6 +7716,8 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Location) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -7708,7 +7732,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Op", wireType)
+				goto wrongType
 			}
 			m.Op = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7719,7 +7743,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("ObjectId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7730,7 +7754,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Stamp", wireType)
+				goto wrongType
 			}
 			m.Stamp = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7741,7 +7765,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Number", wireType)
+				goto wrongType
 			}
 			m.Number = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7752,7 +7776,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("NodeId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7763,7 +7787,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Address", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7774,7 +7798,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Avoid", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7785,7 +7809,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 0 {
-				return wrongWireType("Receiving", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -7797,7 +7821,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			m.Receiving = bool(v != 0)
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -7819,6 +7843,8 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Result) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8021,7 +8047,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Kind", wireType)
+				goto wrongType
 			}
 			m.Kind = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8032,7 +8058,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8043,7 +8069,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Source", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8054,7 +8080,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Lines", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8076,6 +8102,8 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Query) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8090,7 +8118,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8101,7 +8129,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("GetActor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8122,7 +8150,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("KeyValue", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8143,7 +8171,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Resources", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8164,7 +8192,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Explain", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8185,7 +8213,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("State", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8206,7 +8234,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("CreatePlacementGroup", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8227,7 +8255,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("RemovePlacementGroup", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8248,7 +8276,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("ListPlacementGroups", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8269,7 +8297,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return wrongWireType("ListNamedActors", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8290,7 +8318,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 2 {
-				return wrongWireType("ServedModule", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8311,7 +8339,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("StartPermit", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8332,7 +8360,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 20:
 			if wireType != 2 {
-				return wrongWireType("OfferCode", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8353,7 +8381,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return wrongWireType("Reborrow", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8385,6 +8413,8 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8399,7 +8429,7 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8410,7 +8440,7 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Path", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8432,6 +8462,8 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8446,7 +8478,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Schema", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8457,7 +8489,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Contract", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8468,7 +8500,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("File", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8490,6 +8522,8 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8504,7 +8538,7 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Path", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8515,7 +8549,7 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Directory", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8538,6 +8572,8 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8552,7 +8588,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Method", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8563,7 +8599,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Request", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8585,6 +8621,8 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8599,7 +8637,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroupId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8610,7 +8648,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Bundles", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8624,7 +8662,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Strategy", wireType)
+				goto wrongType
 			}
 			m.Strategy = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8635,7 +8673,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8646,7 +8684,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Detached", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8658,7 +8696,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("WaitNs", wireType)
+				goto wrongType
 			}
 			m.WaitNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -8680,6 +8718,8 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8694,7 +8734,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Resources", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8763,7 +8803,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("LabelSelector", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8846,7 +8886,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("NodeResources", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8926,6 +8966,8 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8940,7 +8982,7 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroupId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8962,6 +9004,8 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -8976,7 +9020,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroupId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -8987,7 +9031,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9009,6 +9053,8 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9023,7 +9069,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroupId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9034,7 +9080,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9045,7 +9091,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Strategy", wireType)
+				goto wrongType
 			}
 			m.Strategy = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9056,7 +9102,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("State", wireType)
+				goto wrongType
 			}
 			m.State = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9067,7 +9113,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Bundles", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9081,7 +9127,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("BundleNodes", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9093,7 +9139,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9115,6 +9161,8 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9129,7 +9177,7 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("AllNamespaces", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9152,6 +9200,8 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9166,7 +9216,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9177,7 +9227,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9199,6 +9249,8 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9213,7 +9265,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9224,7 +9276,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9235,7 +9287,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9257,6 +9309,8 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9271,7 +9325,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Op", wireType)
+				goto wrongType
 			}
 			m.Op = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9282,7 +9336,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9293,7 +9347,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9304,7 +9358,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9315,7 +9369,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9337,6 +9391,8 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ResourcesQuery) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9401,7 +9457,7 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9423,6 +9479,8 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Reply) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9437,7 +9495,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9448,7 +9506,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Error", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9464,7 +9522,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Actor", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9480,7 +9538,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Entries", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9494,7 +9552,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("Total", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9563,7 +9621,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("Available", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9632,7 +9690,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Text", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9643,7 +9701,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("State", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9654,7 +9712,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroups", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9668,7 +9726,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return wrongWireType("NamedActors", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9682,7 +9740,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("PermitNs", wireType)
+				goto wrongType
 			}
 			m.PermitNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9693,7 +9751,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("NodeLabels", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9776,7 +9834,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return wrongWireType("ObjectIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9798,6 +9856,8 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9812,7 +9872,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9823,7 +9883,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Class", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9834,7 +9894,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Template", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9861,6 +9921,8 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9875,7 +9937,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Key", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9886,7 +9948,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -9897,7 +9959,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Version", wireType)
+				goto wrongType
 			}
 			m.Version = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9919,6 +9981,8 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Segment) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -9933,7 +9997,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Segment", wireType)
+				goto wrongType
 			}
 			m.Segment = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9944,7 +10008,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Size", wireType)
+				goto wrongType
 			}
 			m.Size = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9955,7 +10019,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("File", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9967,7 +10031,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			m.File = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("NodeFd", wireType)
+				goto wrongType
 			}
 			m.NodeFd = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -9989,6 +10053,8 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10003,7 +10069,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10014,7 +10080,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Bytes", wireType)
+				goto wrongType
 			}
 			m.Bytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10025,7 +10091,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("CallSite", wireType)
+				goto wrongType
 			}
 			m.CallSite = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10036,7 +10102,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("TimeoutNs", wireType)
+				goto wrongType
 			}
 			m.TimeoutNs = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10047,7 +10113,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Withdraw", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10059,7 +10125,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			m.Withdraw = bool(v != 0)
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("ByNode", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10082,6 +10148,8 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10096,7 +10164,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10107,7 +10175,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Bytes", wireType)
+				goto wrongType
 			}
 			m.Bytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10118,7 +10186,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Segment", wireType)
+				goto wrongType
 			}
 			m.Segment = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10129,7 +10197,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Error", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10145,7 +10213,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("NodeFd", wireType)
+				goto wrongType
 			}
 			m.NodeFd = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10167,6 +10235,8 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Freed) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10181,7 +10251,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Blocks", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10195,7 +10265,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("GiveBack", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10218,6 +10288,8 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10232,7 +10304,7 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -10254,6 +10326,8 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10268,7 +10342,7 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Segment", wireType)
+				goto wrongType
 			}
 			m.Segment = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10290,6 +10364,8 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Collect) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -10304,7 +10380,7 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("HeldBytes", wireType)
+				goto wrongType
 			}
 			m.HeldBytes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -10326,6 +10402,8 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Execute) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11045,7 +11123,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11056,7 +11134,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("ObjectId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11067,7 +11145,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11089,6 +11167,8 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Done) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11308,7 +11388,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Handle", wireType)
+				goto wrongType
 			}
 			m.Handle = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11319,7 +11399,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Index", wireType)
+				goto wrongType
 			}
 			m.Index = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11330,7 +11410,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Value", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11352,6 +11432,8 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11366,7 +11448,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11377,7 +11459,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Items", wireType)
+				goto wrongType
 			}
 			m.Items = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11388,7 +11470,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Handle", wireType)
+				goto wrongType
 			}
 			m.Handle = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11410,6 +11492,8 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11424,7 +11508,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Handle", wireType)
+				goto wrongType
 			}
 			m.Handle = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11487,7 +11571,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Awaited", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11501,7 +11585,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Asked", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11517,7 +11601,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Room", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11540,6 +11624,8 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11554,7 +11640,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ObjectIds", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11565,7 +11651,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Need", wireType)
+				goto wrongType
 			}
 			m.Need = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11587,6 +11673,8 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11601,7 +11689,7 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Handle", wireType)
+				goto wrongType
 			}
 			m.Handle = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11623,6 +11711,8 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11637,7 +11727,7 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Lane", wireType)
+				goto wrongType
 			}
 			m.Lane = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11659,6 +11749,8 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11673,7 +11765,7 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Lane", wireType)
+				goto wrongType
 			}
 			m.Lane = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11747,6 +11839,8 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11761,7 +11855,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Handle", wireType)
+				goto wrongType
 			}
 			m.Handle = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11772,7 +11866,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11794,6 +11888,8 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11808,7 +11904,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11819,7 +11915,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Incarnation", wireType)
+				goto wrongType
 			}
 			m.Incarnation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -11830,7 +11926,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Death", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11857,6 +11953,8 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Exit) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -11871,7 +11969,7 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -11893,6 +11991,8 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *FunctionInfo) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)

@@ -1231,7 +1231,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("NodeId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1242,7 +1242,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Soft", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1265,6 +1265,8 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -1279,7 +1281,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroupId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1290,7 +1292,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("BundleIndex", wireType)
+				goto wrongType
 			}
 			m.BundleIndex = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1301,7 +1303,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("CaptureChildTasks", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1324,6 +1326,8 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -1338,7 +1342,7 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Hard", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1421,7 +1425,7 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Soft", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1515,6 +1519,8 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -1529,7 +1535,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Spread", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1542,7 +1548,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			m.Kind = &SchedulingStrategy_Spread{Spread: b}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("NodeAffinity", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1563,7 +1569,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("PlacementGroup", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1584,7 +1590,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("NodeLabels", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1616,6 +1622,8 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Options) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -1630,7 +1638,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("NumCpus", wireType)
+				goto wrongType
 			}
 			var v int64
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1642,7 +1650,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumCpus = &v
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("NumGpus", wireType)
+				goto wrongType
 			}
 			var v int64
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1654,7 +1662,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumGpus = &v
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Memory", wireType)
+				goto wrongType
 			}
 			var v int64
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1666,7 +1674,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Memory = &v
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Resources", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1735,7 +1743,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("AcceleratorType", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1746,7 +1754,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("LabelSelector", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1829,7 +1837,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("FallbackStrategy", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1840,7 +1848,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("SchedulingStrategy", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1856,7 +1864,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return wrongWireType("NumReturns", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1868,7 +1876,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumReturns = &v
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("Streaming", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1880,7 +1888,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Streaming = bool(v != 0)
 		case 11:
 			if wireType != 0 {
-				return wrongWireType("GeneratorBackpressure", wireType)
+				goto wrongType
 			}
 			m.GeneratorBackpressure = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1891,7 +1899,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return wrongWireType("MaxRetries", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1903,7 +1911,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxRetries = &v
 		case 13:
 			if wireType != 0 {
-				return wrongWireType("RetryExceptions", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1915,7 +1923,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.RetryExceptions = bool(v != 0)
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("RetryExceptionNames", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1926,7 +1934,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return wrongWireType("MaxCalls", wireType)
+				goto wrongType
 			}
 			m.MaxCalls = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1937,7 +1945,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 16:
 			if wireType != 0 {
-				return wrongWireType("MaxRestarts", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1949,7 +1957,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxRestarts = &v
 		case 17:
 			if wireType != 0 {
-				return wrongWireType("MaxTaskRetries", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1961,7 +1969,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxTaskRetries = &v
 		case 18:
 			if wireType != 0 {
-				return wrongWireType("MaxPendingCalls", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1973,7 +1981,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxPendingCalls = &v
 		case 19:
 			if wireType != 0 {
-				return wrongWireType("MaxConcurrency", wireType)
+				goto wrongType
 			}
 			m.MaxConcurrency = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1984,7 +1992,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 20:
 			if wireType != 2 {
-				return wrongWireType("ConcurrencyGroups", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2053,7 +2061,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 21:
 			if wireType != 2 {
-				return wrongWireType("ConcurrencyGroup", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2064,7 +2072,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 0 {
-				return wrongWireType("AllowOutOfOrderExecution", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2076,7 +2084,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.AllowOutOfOrderExecution = bool(v != 0)
 		case 23:
 			if wireType != 0 {
-				return wrongWireType("Lifetime", wireType)
+				goto wrongType
 			}
 			m.Lifetime = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2087,7 +2095,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 24:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2098,7 +2106,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
-				return wrongWireType("Namespace", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2109,7 +2117,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 26:
 			if wireType != 0 {
-				return wrongWireType("GetIfExists", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2121,7 +2129,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.GetIfExists = bool(v != 0)
 		case 27:
 			if wireType != 2 {
-				return wrongWireType("Env", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2204,7 +2212,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 28:
 			if wireType != 2 {
-				return wrongWireType("RuntimeEnv", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2215,7 +2223,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 29:
 			if wireType != 0 {
-				return wrongWireType("Isolation", wireType)
+				goto wrongType
 			}
 			m.Isolation = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2226,7 +2234,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 30:
 			if wireType != 2 {
-				return wrongWireType("Labels", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2309,7 +2317,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 31:
 			if wireType != 0 {
-				return wrongWireType("NoTaskEvents", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2321,7 +2329,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NoTaskEvents = bool(v != 0)
 		case 32:
 			if wireType != 0 {
-				return wrongWireType("TensorTransport", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2333,7 +2341,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.TensorTransport = bool(v != 0)
 		case 33:
 			if wireType != 0 {
-				return wrongWireType("ObjectStoreMemory", wireType)
+				goto wrongType
 			}
 			m.ObjectStoreMemory = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2344,7 +2352,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 34:
 			if wireType != 0 {
-				return wrongWireType("Priority", wireType)
+				goto wrongType
 			}
 			var v int32
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2368,6 +2376,8 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Template) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -2382,7 +2392,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Id", wireType)
+				goto wrongType
 			}
 			m.Id = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2393,7 +2403,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return wrongWireType("Kind", wireType)
+				goto wrongType
 			}
 			m.Kind = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2404,7 +2414,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Name", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2415,7 +2425,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return wrongWireType("Language", wireType)
+				goto wrongType
 			}
 			m.Language = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2426,7 +2436,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Fingerprint", wireType)
+				goto wrongType
 			}
 			m.Fingerprint = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2437,7 +2447,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("NumReturns", wireType)
+				goto wrongType
 			}
 			m.NumReturns = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2448,7 +2458,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return wrongWireType("Options", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2464,7 +2474,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("Class", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2475,7 +2485,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("Definition", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2486,7 +2496,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return wrongWireType("Portable", wireType)
+				goto wrongType
 			}
 			var v int
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -2498,7 +2508,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			m.Portable = bool(v != 0)
 		case 11:
 			if wireType != 2 {
-				return wrongWireType("Description", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2509,7 +2519,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("Executable", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2520,7 +2530,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return wrongWireType("Contract", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2531,7 +2541,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return wrongWireType("Imports", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -2553,6 +2563,8 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)

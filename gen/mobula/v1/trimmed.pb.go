@@ -15,8 +15,24 @@ func byReflection(data []byte, m proto.Message) error {
 }
 
 //go:noinline
+func sizeByReflection(m proto.Message) int { return proto.Size(m) }
+
+// encodeByReflection writes a message to the end of data.
+//
+//go:noinline
+func encodeByReflection(data []byte, m proto.Message) (int, error) {
+	encoded, err := proto.Marshal(m)
+	return copy(data[len(data)-len(encoded):], encoded), err
+}
+
+//go:noinline
 func wrongWireType(field string, wireType int) error {
 	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
+}
+
+//go:noinline
+func wrongTypeBefore(offset int) error {
+	return fmt.Errorf("proto: wrong wireType in the tag before offset %d", offset)
 }
 
 //go:noinline

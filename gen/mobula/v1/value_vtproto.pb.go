@@ -937,7 +937,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return wrongWireType("Message", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -948,7 +948,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("TypeName", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -959,7 +959,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return wrongWireType("Registered", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -970,7 +970,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Payload", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -986,7 +986,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return wrongWireType("Causes", wireType)
+				goto wrongType
 			}
 			m.Causes = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -997,7 +997,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return wrongWireType("TypePath", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1008,7 +1008,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("Place", wireType)
+				goto wrongType
 			}
 			var v uint64
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1032,6 +1032,8 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
@@ -1046,7 +1048,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return wrongWireType("Kind", wireType)
+				goto wrongType
 			}
 			m.Kind = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1057,7 +1059,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return wrongWireType("Message", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1068,7 +1070,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return wrongWireType("Execution", wireType)
+				goto wrongType
 			}
 			m.Execution = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1079,7 +1081,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return wrongWireType("Function", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1090,7 +1092,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return wrongWireType("TaskId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1101,7 +1103,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return wrongWireType("Attempt", wireType)
+				goto wrongType
 			}
 			m.Attempt = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1112,7 +1114,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return wrongWireType("Pid", wireType)
+				goto wrongType
 			}
 			m.Pid = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1123,7 +1125,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return wrongWireType("Node", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1134,7 +1136,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return wrongWireType("Stack", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1145,7 +1147,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return wrongWireType("Chain", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1159,7 +1161,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 2 {
-				return wrongWireType("Hint", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1170,7 +1172,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return wrongWireType("CallSite", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1181,7 +1183,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return wrongWireType("Cause", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1197,7 +1199,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 0 {
-				return wrongWireType("Reason", wireType)
+				goto wrongType
 			}
 			m.Reason = 0
 			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
@@ -1208,7 +1210,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 15:
 			if wireType != 2 {
-				return wrongWireType("ActorId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1219,7 +1221,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return wrongWireType("ActorClass", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1230,7 +1232,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
-				return wrongWireType("ActorName", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1241,7 +1243,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 18:
 			if wireType != 2 {
-				return wrongWireType("ObjectId", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1252,7 +1254,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
-				return wrongWireType("Detail", wireType)
+				goto wrongType
 			}
 			from, postIndex, err := readSpan(dAtA, iNdEx)
 			if err != nil {
@@ -1274,6 +1276,8 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 		return io.ErrUnexpectedEOF
 	}
 	return nil
+wrongType:
+	return wrongTypeBefore(iNdEx)
 }
 func (m *Block) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)

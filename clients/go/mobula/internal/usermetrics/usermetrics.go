@@ -133,8 +133,8 @@ func Open(address, worker string) *Report {
 	return &Report{dir: dir, worker: worker, metrics: make(map[string]*recorded)}
 }
 
-// Record adds a value to a counter or a histogram, or sets a gauge.
-func (r *Report) Record(m *Metric, value float64, labelValues []string) error {
+// Record adds a value to a counter or a histogram, or sets a gauge. It is not a method, so that a program without metrics does not link it.
+func Record(r *Report, m *Metric, value float64, labelValues []string) error {
 	switch {
 	case len(labelValues) != len(m.labels):
 		return fmt.Errorf("metric %s has the labels %v, so a value with %d label values is not recorded", m.name, m.labels, len(labelValues))
