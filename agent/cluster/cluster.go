@@ -270,7 +270,7 @@ func (c *cluster) Configure(cfg *service.Config) {
 	if c.server != nil {
 		labels[roleLabel] = "head"
 	}
-	labels[lease.Label], cfg.ExtraLease = c.lease.String(), c.lease-lease.Min
+	labels[lease.Label], cfg.ExtraLease = c.lease.String(), c.lease-lease.Shortest
 	cfg.Network, cfg.NetworkAddress, cfg.Labels = c, c.address, labels
 	cfg.ClusterID, cfg.HeartbeatInterval = c.identity.ClusterID(), heartbeatInterval
 }

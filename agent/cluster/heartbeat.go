@@ -68,7 +68,7 @@ var ErrRestart = errors.New("the server continues, and its node restarts with a 
 // runHeartbeats sends heartbeats with the node's free resources until ctx is done. It stops the node if the node was declared dead or its
 // lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
 func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
-	p := heartbeater{lease: lease.Min, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
+	p := heartbeater{lease: lease.Shortest, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
 	c.extend(&p, p.heard)
 	p.now.free, p.now.queued = c.node.Membership().Load()
 	p.idle = p.now

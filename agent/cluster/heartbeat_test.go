@@ -32,7 +32,7 @@ func TestHeartbeatComesEarlyAfterALargeChangeOfLoad(t *testing.T) {
 func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := heartbeater{lease: lease.Min, heard: time.Now(), suspended: time.Hour}
+		p := heartbeater{lease: lease.Shortest, heard: time.Now(), suspended: time.Hour}
 		p.reported = p.now
 		time.Sleep(heartbeatInterval / 2)
 		p.wake(time.Hour + time.Second)
@@ -40,7 +40,7 @@ func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 			t.Errorf("after a nap: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 		p.wake(2 * time.Hour)
-		if !p.due() || time.Since(p.heard) != lease.Min-lease.Margin {
+		if !p.due() || time.Since(p.heard) != lease.Shortest-lease.Margin {
 			t.Errorf("after an hour: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 	})
@@ -48,9 +48,9 @@ func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 
 func TestANodeStopsBeforeTheServersMayDeclareItDead(t *testing.T) {
 	t.Parallel()
-	for promised, want := range map[time.Duration]time.Duration{6 * time.Second: lease.Min, 31 * time.Second: lease.Default, time.Hour: lease.Default} {
+	for promised, want := range map[time.Duration]time.Duration{6 * time.Second: lease.Shortest, 31 * time.Second: lease.Default, time.Hour: lease.Default} {
 		p := heartbeater{lease: grantedLease(lease.Default, promised), bound: true}
-		if why := p.leaseExpired(time.Now().Add(-10 * time.Second)); p.lease != want || (why != nil) != (want == lease.Min) {
+		if why := p.leaseExpired(time.Now().Add(-10 * time.Second)); p.lease != want || (why != nil) != (want == lease.Shortest) {
 			t.Errorf("the servers wait for %v: the lease is %v, and a pause of ten seconds gives %v", promised, p.lease, why)
 		}
 	}

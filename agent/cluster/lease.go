@@ -52,12 +52,12 @@ func (c *cluster) learnLease(ctx context.Context) error {
 
 // firstLease returns the first of some leases that is set, or the default.
 func firstLease(leases ...time.Duration) time.Duration {
-	return min(max(cmp.Or(cmp.Or(leases...), lease.Default), lease.Min), lease.Max)
+	return min(max(cmp.Or(cmp.Or(leases...), lease.Default), lease.Shortest), lease.Longest)
 }
 
 // grantedLease returns how much of its own lease a node may use if the servers promise to wait for the given time.
 func grantedLease(own, promised time.Duration) time.Duration {
-	return min(own, max(promised-lease.Margin, lease.Min))
+	return min(own, max(promised-lease.Margin, lease.Shortest))
 }
 
 // applyLease makes the connection of a link last as long as the lease, because the actors of a link stop with it. Other connections fail early

@@ -64,7 +64,7 @@ func (c *cluster) openServer(ctx context.Context, cfg replica.Config) (err error
 	}
 	c.firstServer, c.known.Listen, c.known.Advertised = c.address, c.listener.Addr().String(), c.address
 	c.lease = firstLease(c.cfg.Lease, c.lease, c.known.Lease)
-	c.known.Lease, cfg.Lease = c.lease, lease.Min+lease.Margin
+	c.known.Lease, cfg.Lease = c.lease, lease.Shortest+lease.Margin
 	cfg.Network = &replica.Network{Name: c.id.String(), Address: c.address, Dial: c.identity.DialServer, Join: c.known.Servers}
 	s.control, err = replica.Open(ctx, cfg)
 	if errors.Is(err, replica.ErrDamaged) && len(c.known.Servers) > 1 { // A single other server is not a quorum and could not add this one again.

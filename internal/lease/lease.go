@@ -10,10 +10,10 @@ import (
 const (
 	// Default outlasts an outage of 20 seconds. The rest covers the age of the last heartbeat, and the time to connect again.
 	Default = 30 * time.Second
-	// Min is the shortest lease. It is also the fixed lease of the versions that do not know Label.
-	Min = 5 * time.Second
-	// Max is the longest lease.
-	Max = time.Hour
+	// Shortest is the shortest lease. It is also the fixed lease of the versions that do not know Label.
+	Shortest = 5 * time.Second
+	// Longest is the longest lease.
+	Longest = time.Hour
 	// Margin is how much longer than its lease the servers wait before they declare a node dead.
 	Margin = time.Second
 
@@ -23,10 +23,10 @@ const (
 	Variable = "MOBULA_LEASE"
 )
 
-// Parse reads a duration from Min to Max.
+// Parse reads a duration from Shortest to Longest.
 func Parse(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
-	if err != nil || d < Min || d > Max {
+	if err != nil || d < Shortest || d > Longest {
 		return 0, fmt.Errorf("%q is not a duration from 5s to 1h", text)
 	}
 	return d, nil

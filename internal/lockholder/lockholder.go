@@ -43,7 +43,7 @@ func has(pid int, path string) bool {
 	if err != nil {
 		return false
 	}
-	dir := filepath.Join("/proc", strconv.Itoa(pid), "fd")
+	dir := "/proc/" + strconv.Itoa(pid) + "/fd"
 	descriptors, _ := os.ReadDir(dir) // The list of locks is the alternative.
 	for _, d := range descriptors {
 		link := filepath.Join(dir, d.Name())

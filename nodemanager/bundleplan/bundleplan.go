@@ -72,7 +72,8 @@ type Plan struct {
 // New returns the plan of a new group, and its first effects.
 func New(bundles int) (*Plan, []Effect) {
 	p := newPlan(make([]id.Node, bundles))
-	return p, p.ask(nil, 0)
+	effects := p.ask(nil, 0)
+	return p, effects
 }
 
 // Adopt returns the plan of a group whose previous owner had its bundles on nodes. Those nodes are asked to keep them, except for the node
@@ -86,7 +87,8 @@ func Adopt(nodes []id.Node, confirmed id.Node) (*Plan, []Effect) {
 			effects = p.reserve(effects, node, 0)
 		}
 	}
-	return p, p.advance(effects)
+	effects = p.advance(effects)
+	return p, effects
 }
 
 func newPlan(nodes []id.Node) *Plan {

@@ -45,7 +45,7 @@ func (d *Directory) UnreachableActors(actors []Actor, holdsMax int) []bool {
 	keepNeeded(graph)
 	unreachable := make([]bool, len(actors))
 	for i := range actors {
-		unreachable[i] = graph != nil && !graph[i].reached
+		unreachable[i] = i < len(graph) && !graph[i].reached
 	}
 	return unreachable
 }
@@ -71,9 +71,9 @@ func keepNeeded(graph []*vertex) {
 // holdGraph returns the vertices of the actors in their order, and then those of the values with refs that they lead to. It returns nil
 // if they have more than room holds.
 func (d *Directory) holdGraph(actors []Actor, room int) []*vertex {
-	graph, byObject, ofActor := make([]*vertex, len(actors)), make(map[*Object]*vertex), make(map[Session]bool)
+	graph, byObject, ofActor := make([]*vertex, 0, len(actors)), make(map[*Object]*vertex), make(map[Session]bool)
 	for i, a := range actors {
-		graph[i] = &vertex{object: a.Handle, actor: &actors[i], keeps: a.Needed || a.Session == 0}
+		graph = append(graph, &vertex{object: a.Handle, actor: &actors[i], keeps: a.Needed || a.Session == 0})
 		byObject[a.Handle], ofActor[a.Session] = graph[i], true
 	}
 	for i := 0; i < len(graph); i++ {

@@ -73,8 +73,10 @@ func randomHolds(t *rapid.T) (*Directory, []Actor, *holdModel) {
 	}
 	for i := range values {
 		d.Retain(&objects[i])
-		defer d.Drop(&objects[i])
 		d.Resolve(&objects[i], &values[i])
+	}
+	for i := range values {
+		d.Drop(&objects[len(values)-1-i])
 	}
 	m.closeTransitively()
 	return d, actors, m

@@ -117,7 +117,7 @@ func peerGraph(d *Directory, view *View, peers []Session, room int) (graph []*ve
 			visit(o)
 		}
 	}
-	for i := 0; i < len(graph); i++ {
+	for i := 0; i < len(graph); i++ { //nolint:intrange // The graph grows in the loop.
 		v := graph[i]
 		if _, ofActor := view.Work[v.object.holder]; v.object.holds > 0 && !ofActor && view.Links[v.object.holder] == 0 {
 			continue // A driver or a task holds the object, so its own holds need no explanation.

@@ -4,7 +4,10 @@ import "slices"
 
 // MinPriority and MaxPriority are the range of the priorities of jobs and classes. It is small because each value creates a class, and
 // dispatching scans the classes.
-const MinPriority, MaxPriority = -9, 9
+const (
+	MinPriority = -9
+	MaxPriority = 9
+)
 
 // wantedFor is how long a call of Want counts. It covers several of the requests that an owner repeats every SpillbackEveryNs.
 const wantedFor = 250 * millisecond

@@ -3,6 +3,7 @@ package service
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -69,8 +70,7 @@ func (pb *problemBoard) check(found []*mobulav1.NodeProblem) {
 			Message: "cannot write to the control plane, because a server has a full disk. Free some space in the servers' directories.",
 		})
 	}
-	for i := len(pb.current) - 1; i >= 0; i-- {
-		p := pb.current[i]
+	for _, p := range slices.Backward(pb.current) {
 		if p.missed++; p.missed > problemChecks && p.info.GetPeerId() == nil {
 			pb.resolve(p.info.GetKind(), nil)
 		} else {

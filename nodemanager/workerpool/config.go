@@ -218,7 +218,7 @@ func orDefault[T comparable](field *T, value T) {
 }
 
 // validate rejects a spec that the kernel would accept, or would reject with a less helpful message.
-func (s Spec) validate() error {
+func (s *Spec) validate() error {
 	if s.Worker == (id.Worker{}) {
 		return errors.New("the worker has no id")
 	}

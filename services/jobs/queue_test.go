@@ -47,7 +47,7 @@ func checkTurns(t *rapid.T, all []*entry, turns map[*entry]context.Context, room
 	slices.SortStableFunc(waiting, func(a, b *entry) int { return b.place.Priority - a.place.Priority })
 	for i, e := range waiting {
 		if len(e.turns) > 0 {
-			turns[e] = <-e.turns
+			turns[e] = <-e.turns //nolint:fatcontext // It replaces the context, and derives none.
 		}
 		first := !slices.ContainsFunc(waiting[:i], func(other *entry) bool { return other.place.Demand == e.place.Demand })
 		want := room > 0 && (first || e.place.Demand == "")

@@ -109,7 +109,7 @@ func promised[T any](what string, ref mobula.Ref[T], right func(T) bool, errs ..
 func newStorm(t *testing.T, seed uint64) *storm {
 	t.Helper()
 	// The storm waits for leases to expire. It has a process of its own, so the variable affects no other test.
-	if err := os.Setenv(fixture.LeaseVariable, fixture.ShortLease); err != nil {
+	if err := os.Setenv(fixture.LeaseVariable, fixture.ShortLease); err != nil { //nolint:usetesting // t.Setenv refuses parallel tests.
 		t.Fatal(err)
 	}
 	s := &storm{t: t, random: rand.New(rand.NewPCG(seed, seed)), head: first(t, agent.Config{})}
