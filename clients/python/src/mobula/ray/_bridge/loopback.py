@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import importlib
 from collections.abc import Callable
 from typing import Any, NoReturn
@@ -54,3 +55,20 @@ def channel(address: str, options: object = None, asynchronous: bool = False) ->
     if host not in (HOST, get_node_ip_address()):
         return _RefusingChannel(address)
     return importlib.import_module("grpc.aio" if asynchronous else "grpc").insecure_channel(f"{HOST}:{port}", options=options)
+
+
+class _Overlay:
+    """Has the given names, and all other names of a module."""
+
+    def __init__(self, module: str, **names: object) -> None:
+        self._module = module
+        vars(self).update(names)
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return getattr(importlib.import_module(self._module), name)
+
+
+GRPC = _Overlay("grpc", aio=_Overlay("grpc.aio", server=server, insecure_channel=functools.partial(channel, asynchronous=True)))
+"""Replaces the module ``grpc`` where older releases of Serve create a replica's server and its channels directly."""

@@ -81,6 +81,8 @@ CHANGED: dict[str, Names] = {
     "ray._private.accelerators.tpu": {"_get_tpu_metadata": _always(None)},  # it would ask a cloud's metadata address
     "ray.serve._private.config": {"ReplicaConfig._validate_max_replicas_per_node": _refuse_replica_limit},
     "ray.serve._private.default_impl": {"add_grpc_address": loopback.add_port},
+    "ray.serve._private.replica": {"grpc": loopback.GRPC},
+    "ray.serve._private.request_router.replica_wrapper": {"grpc": loopback.GRPC},
     "ray.serve.scripts": {"cli": _commands.serve},
 }
 """Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this machine unasked."""
