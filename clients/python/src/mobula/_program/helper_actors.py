@@ -23,7 +23,8 @@ def create_helper(cls: type, options: Mapping[str, Any], *args: object) -> Any:
     if node_id != session().node_id.hex():
         there = NodeAffinitySchedulingStrategy(node_id, soft=False)
         with contextlib.suppress(RayError):
-            return remote(num_cpus=0, max_retries=0, scheduling_strategy=there)(_create).remote(cls, options, args).future().result()
+            task: Any = remote(num_cpus=0, max_retries=0, scheduling_strategy=there)(_create)
+            return task.remote(cls, options, args).future().result()
     return _create(cls, options, args)
 
 
