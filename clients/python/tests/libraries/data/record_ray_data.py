@@ -1,4 +1,4 @@
-"""Writes ray_data_answers.json anew. Run it with a Python that has ``ray[data]``, Pillow, polars and datasketches.
+"""Rewrites ray_data_answers.json. Run it with a Python that has ``ray[data]``, Pillow, polars and datasketches.
 
 With ``--new``, it runs only the cases that have no answer yet.
 """
