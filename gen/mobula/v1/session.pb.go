@@ -789,7 +789,9 @@ type Hello struct {
 	// Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
 	UsesPermits bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
 	// Priority of the job, from -9 to 9. The work of a job with a higher priority starts first. See Welcome.priorities.
-	Priority      int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
+	Priority int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Whether the client cannot receive descriptors. A portable node then sends none, because macOS would leave them open in the client.
+	NoDescriptors bool `protobuf:"varint,50,opt,name=no_descriptors,json=noDescriptors,proto3" json:"no_descriptors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1048,6 +1050,13 @@ func (x *Hello) GetPriority() int32 {
 	return 0
 }
 
+func (x *Hello) GetNoDescriptors() bool {
+	if x != nil {
+		return x.NoDescriptors
+	}
+	return false
+}
+
 // Limits that hold on both sides; docs/protocol.md has the table of defaults.
 type Limits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1206,7 +1215,9 @@ type Welcome struct {
 	// Whether the node applies Submit.name.
 	SubmitNames bool `protobuf:"varint,18,opt,name=submit_names,json=submitNames,proto3" json:"submit_names,omitempty"`
 	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
-	Priorities    bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	Priorities bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// Whether the node uses the portable back end. Its descriptors cannot be opened through /proc, and it answers Query.copy_block.
+	Portable      bool `protobuf:"varint,50,opt,name=portable,proto3" json:"portable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1370,6 +1381,13 @@ func (x *Welcome) GetSubmitNames() bool {
 func (x *Welcome) GetPriorities() bool {
 	if x != nil {
 		return x.Priorities
+	}
+	return false
+}
+
+func (x *Welcome) GetPortable() bool {
+	if x != nil {
+		return x.Portable
 	}
 	return false
 }
@@ -2614,7 +2632,10 @@ type Query struct {
 	//	*Query_StartPermit
 	//	*Query_OfferCode
 	//	*Query_Reborrow
-	Kind          isQuery_Kind `protobuf_oneof:"kind"`
+	//	*Query_CopyBlock
+	Kind isQuery_Kind `protobuf_oneof:"kind"`
+	// With copy_block: the bytes to write. If there are none, the block is read.
+	BlockData     []byte `protobuf:"bytes,51,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2780,6 +2801,22 @@ func (x *Query) GetReborrow() *Reborrow {
 	return nil
 }
 
+func (x *Query) GetCopyBlock() *Block {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_CopyBlock); ok {
+			return x.CopyBlock
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetBlockData() []byte {
+	if x != nil {
+		return x.BlockData
+	}
+	return nil
+}
+
 type isQuery_Kind interface {
 	isQuery_Kind()
 }
@@ -2849,6 +2886,11 @@ type Query_Reborrow struct {
 	Reborrow *Reborrow `protobuf:"bytes,30,opt,name=reborrow,proto3,oneof"`
 }
 
+type Query_CopyBlock struct {
+	// Reads or writes at most 512 KiB of a segment, for a client without descriptors. See Welcome.portable.
+	CopyBlock *Block `protobuf:"bytes,50,opt,name=copy_block,json=copyBlock,proto3,oneof"`
+}
+
 func (*Query_GetActor) isQuery_Kind() {}
 
 func (*Query_KeyValue) isQuery_Kind() {}
@@ -2874,6 +2916,8 @@ func (*Query_StartPermit) isQuery_Kind() {}
 func (*Query_OfferCode) isQuery_Kind() {}
 
 func (*Query_Reborrow) isQuery_Kind() {}
+
+func (*Query_CopyBlock) isQuery_Kind() {}
 
 // Reborrow asks a peer which objects it can lend. The peer's route to their owner must not lead through the sender. Each object in the
 // reply comes with one hold, unless path is set.
@@ -3859,7 +3903,9 @@ type Reply struct {
 	// To the owner of a placement group: the labels of the node that has reserved bundles. Older nodes leave it empty.
 	NodeLabels map[string]string `protobuf:"bytes,12,rep,name=node_labels,json=nodeLabels,proto3" json:"node_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The objects that a Reborrow may borrow, as concatenated ids.
-	ObjectIds     []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	ObjectIds []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	// The bytes that Query.copy_block has read.
+	BlockData     []byte `protobuf:"bytes,50,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3981,6 +4027,13 @@ func (x *Reply) GetNodeLabels() map[string]string {
 func (x *Reply) GetObjectIds() []byte {
 	if x != nil {
 		return x.ObjectIds
+	}
+	return nil
+}
+
+func (x *Reply) GetBlockData() []byte {
+	if x != nil {
+		return x.BlockData
 	}
 	return nil
 }
@@ -5528,7 +5581,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xa5\t\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xcc\t\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5567,7 +5620,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12&\n" +
 	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
 	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12\x1a\n" +
-	"\bpriority\x18* \x01(\x11R\bpriority\x1a<\n" +
+	"\bpriority\x18* \x01(\x11R\bpriority\x12%\n" +
+	"\x0eno_descriptors\x182 \x01(\bR\rnoDescriptors\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -5583,7 +5637,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xdf\x04\n" +
+	"storeBytes\"\xfb\x04\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5608,7 +5662,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\x12\x1e\n" +
 	"\n" +
 	"priorities\x18\x13 \x01(\bR\n" +
-	"priorities\"6\n" +
+	"priorities\x12\x1a\n" +
+	"\bportable\x182 \x01(\bR\bportable\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +
@@ -5725,7 +5780,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +
 	"\vKIND_STDERR\x10\x02\x12\x10\n" +
-	"\fKIND_WARNING\x10\x03\"\xdd\x06\n" +
+	"\fKIND_WARNING\x10\x03\"\xaf\a\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -5742,7 +5797,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fstart_permit\x18\f \x01(\v2\x16.mobula.v1.StartPermitH\x00R\vstartPermit\x125\n" +
 	"\n" +
 	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x121\n" +
-	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrowB\x06\n" +
+	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrow\x121\n" +
+	"\n" +
+	"copy_block\x182 \x01(\v2\x10.mobula.v1.BlockH\x00R\tcopyBlock\x12\x1d\n" +
+	"\n" +
+	"block_data\x183 \x01(\fR\tblockDataB\x06\n" +
 	"\x04kind\"=\n" +
 	"\bReborrow\x12\x1d\n" +
 	"\n" +
@@ -5825,7 +5884,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0eResourcesQuery\"\r\n" +
 	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xfb\x05\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\x9a\x06\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -5842,7 +5901,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\vnode_labels\x18\f \x03(\v2 .mobula.v1.Reply.NodeLabelsEntryR\n" +
 	"nodeLabels\x12\x1d\n" +
 	"\n" +
-	"object_ids\x18\x1e \x01(\fR\tobjectIds\x1a8\n" +
+	"object_ids\x18\x1e \x01(\fR\tobjectIds\x12\x1d\n" +
+	"\n" +
+	"block_data\x182 \x01(\fR\tblockData\x1a8\n" +
 	"\n" +
 	"TotalEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -6125,8 +6186,8 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(Language)(0),                 // 75: mobula.v1.Language
 	(*ErrorValue)(nil),            // 76: mobula.v1.ErrorValue
 	(*RefArg)(nil),                // 77: mobula.v1.RefArg
-	(*Template)(nil),              // 78: mobula.v1.Template
-	(*Block)(nil),                 // 79: mobula.v1.Block
+	(*Block)(nil),                 // 78: mobula.v1.Block
+	(*Template)(nil),              // 79: mobula.v1.Template
 	(*ResolvedArg)(nil),           // 80: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
@@ -6155,37 +6216,38 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	42, // 22: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
 	30, // 23: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
 	28, // 24: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	33, // 25: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 26: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	68, // 27: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	69, // 28: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	70, // 29: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	3,  // 30: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	6,  // 31: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	33, // 32: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	7,  // 33: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	76, // 34: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	45, // 35: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	46, // 36: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	71, // 37: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	72, // 38: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	36, // 39: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	38, // 40: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	73, // 41: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	78, // 42: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	76, // 43: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	79, // 44: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	80, // 45: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	74, // 46: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	80, // 47: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	60, // 48: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	60, // 49: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	76, // 50: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	78, // 25: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	33, // 26: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	3,  // 27: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	68, // 28: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	69, // 29: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	70, // 30: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	3,  // 31: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	6,  // 32: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	33, // 33: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	7,  // 34: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	76, // 35: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	45, // 36: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	46, // 37: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	71, // 38: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	72, // 39: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	36, // 40: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	38, // 41: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	73, // 42: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	79, // 43: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	76, // 44: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	78, // 45: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	80, // 46: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	74, // 47: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	80, // 48: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	60, // 49: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	60, // 50: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	76, // 51: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -6209,6 +6271,7 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_StartPermit)(nil),
 		(*Query_OfferCode)(nil),
 		(*Query_Reborrow)(nil),
+		(*Query_CopyBlock)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -77,6 +77,18 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.NoDescriptors {
+		i--
+		if m.NoDescriptors {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.Priority != 0 {
 		i = writeVarint(dAtA, i, uint64((uint32(m.Priority)<<1)^uint32((m.Priority>>31))))
 		i--
@@ -430,6 +442,18 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Portable {
+		i--
+		if m.Portable {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.Priorities {
 		i--
 		if m.Priorities {
@@ -1477,6 +1501,13 @@ func (m *Query) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i -= size
 	}
+	if len(m.BlockData) > 0 {
+		i = writeSpan(dAtA, i, m.BlockData)
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x9a
+	}
 	if m.Id != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
@@ -1776,6 +1807,32 @@ func (m *Query_Reborrow) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xf2
+	}
+	return len(dAtA) - i, nil
+}
+func (m *Query_CopyBlock) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *Query_CopyBlock) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	if m.CopyBlock != nil {
+		size, err := m.CopyBlock.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x92
+	} else {
+		i = writeVarint(dAtA, i, 0)
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x92
 	}
 	return len(dAtA) - i, nil
 }
@@ -2436,6 +2493,13 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if len(m.BlockData) > 0 {
+		i = writeSpan(dAtA, i, m.BlockData)
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x92
+	}
 	if len(m.ObjectIds) > 0 {
 		i = writeSpan(dAtA, i, m.ObjectIds)
 		i--
@@ -3831,6 +3895,9 @@ func (m *Hello) SizeVT() (n int) {
 	if m.Priority != 0 {
 		n += 2 + protohelpers.SizeOfZigzag(uint64(m.Priority))
 	}
+	if m.NoDescriptors {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3942,6 +4009,9 @@ func (m *Welcome) SizeVT() (n int) {
 		n += 3
 	}
 	if m.Priorities {
+		n += 3
+	}
+	if m.Portable {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -4365,6 +4435,10 @@ func (m *Query) SizeVT() (n int) {
 	if vtmsg, ok := m.Kind.(interface{ SizeVT() int }); ok {
 		n += vtmsg.SizeVT()
 	}
+	l = len(m.BlockData)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4545,6 +4619,20 @@ func (m *Query_Reborrow) SizeVT() (n int) {
 	_ = l
 	if m.Reborrow != nil {
 		l = m.Reborrow.SizeVT()
+		n += 2 + l + varintSize(uint64(l))
+	} else {
+		n += 3
+	}
+	return n
+}
+func (m *Query_CopyBlock) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.CopyBlock != nil {
+		l = m.CopyBlock.SizeVT()
 		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
@@ -4951,6 +5039,10 @@ func (m *Reply) SizeVT() (n int) {
 		}
 	}
 	l = len(m.ObjectIds)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
+	l = len(m.BlockData)
 	if l > 0 {
 		n += 2 + l + varintSize(uint64(l))
 	}
@@ -5984,6 +6076,18 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
 			m.Priority = v
+		case 50:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.NoDescriptors = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -6356,6 +6460,18 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.Priorities = bool(v != 0)
+		case 50:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Portable = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -8400,6 +8516,38 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				m.Kind = &Query_Reborrow{Reborrow: v}
 			}
 			iNdEx = postIndex
+		case 50:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if oneof, ok := m.Kind.(*Query_CopyBlock); ok {
+				if err := oneof.CopyBlock.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				v := &Block{}
+				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+				m.Kind = &Query_CopyBlock{CopyBlock: v}
+			}
+			iNdEx = postIndex
+		case 51:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyBytes(&m.BlockData, dAtA, iNdEx, postIndex)
+			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -9842,6 +9990,17 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = from
 			copyBytes(&m.ObjectIds, dAtA, iNdEx, postIndex)
+			iNdEx = postIndex
+		case 50:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyBytes(&m.BlockData, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
