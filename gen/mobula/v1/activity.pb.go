@@ -630,7 +630,9 @@ type FailureGroup struct {
 	// The error of the first task, with its kind, message, stack, chain, task_id and call_site. Long texts are shortened, and say so.
 	Error *ErrorValue `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	// The node on which that task ran, 16 bytes. ReadLog with this node_id, the error's task_id and its pid reads what the task printed.
-	NodeId        []byte `protobuf:"bytes,9,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId []byte `protobuf:"bytes,9,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The first lines of up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
+	OtherMessages []string `protobuf:"bytes,20,rep,name=other_messages,json=otherMessages,proto3" json:"other_messages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -724,6 +726,13 @@ func (x *FailureGroup) GetError() *ErrorValue {
 func (x *FailureGroup) GetNodeId() []byte {
 	if x != nil {
 		return x.NodeId
+	}
+	return nil
+}
+
+func (x *FailureGroup) GetOtherMessages() []string {
+	if x != nil {
+		return x.OtherMessages
 	}
 	return nil
 }
@@ -2947,7 +2956,7 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\"\xac\x02\n" +
+	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\"\xd3\x02\n" +
 	"\fFailureGroup\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1d\n" +
 	"\n" +
@@ -2959,7 +2968,8 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\flast_unix_ns\x18\a \x01(\x03R\n" +
 	"lastUnixNs\x12+\n" +
 	"\x05error\x18\b \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12\x17\n" +
-	"\anode_id\x18\t \x01(\fR\x06nodeId\"{\n" +
+	"\anode_id\x18\t \x01(\fR\x06nodeId\x12%\n" +
+	"\x0eother_messages\x18\x14 \x03(\tR\rotherMessages\"{\n" +
 	"\x11GetWaitingRequest\x12&\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12'\n" +

@@ -1593,7 +1593,9 @@ type Submit struct {
 	// Between nodes, for a call of a method: a number for the process that has made the call. Only calls with the same number keep their order.
 	Caller uint32 `protobuf:"fixed32,20,opt,name=caller,proto3" json:"caller,omitempty"`
 	// Display name of the task, instead of the name in its template's options; at most Limits.name_bytes. See Welcome.submit_names.
-	Name          string `protobuf:"bytes,21,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,21,opt,name=name,proto3" json:"name,omitempty"`
+	// W3C baggage of the caller; at most 8,192 bytes.
+	Baggage       string `protobuf:"bytes,30,opt,name=baggage,proto3" json:"baggage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1736,6 +1738,13 @@ func (x *Submit) GetCaller() uint32 {
 func (x *Submit) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *Submit) GetBaggage() string {
+	if x != nil {
+		return x.Baggage
 	}
 	return ""
 }
@@ -4650,7 +4659,11 @@ type Execute struct {
 	// It then needs a permit that has not expired (StartPermit).
 	NeedsPermit bool `protobuf:"varint,19,opt,name=needs_permit,json=needsPermit,proto3" json:"needs_permit,omitempty"`
 	// Display name of the task, if its Submit has one.
-	Name          string `protobuf:"bytes,20,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,20,opt,name=name,proto3" json:"name,omitempty"`
+	// W3C baggage.
+	Baggage string `protobuf:"bytes,30,opt,name=baggage,proto3" json:"baggage,omitempty"`
+	// When the node sent this frame, Unix time in nanoseconds. It is set only with a traceparent. The worker adds the time since then to queued_ns.
+	SentUnixNs    int64 `protobuf:"varint,31,opt,name=sent_unix_ns,json=sentUnixNs,proto3" json:"sent_unix_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4823,6 +4836,20 @@ func (x *Execute) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *Execute) GetBaggage() string {
+	if x != nil {
+		return x.Baggage
+	}
+	return ""
+}
+
+func (x *Execute) GetSentUnixNs() int64 {
+	if x != nil {
+		return x.SentUnixNs
+	}
+	return 0
 }
 
 // Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
@@ -5672,7 +5699,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\xce\x03\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\xe8\x03\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -5693,7 +5720,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\vincarnation\x18\r \x01(\rR\vincarnation\x12\x16\n" +
 	"\x06spared\x18\x0e \x01(\rR\x06spared\x12\x16\n" +
 	"\x06caller\x18\x14 \x01(\aR\x06caller\x12\x12\n" +
-	"\x04name\x18\x15 \x01(\tR\x04name\"U\n" +
+	"\x04name\x18\x15 \x01(\tR\x04name\x12\x18\n" +
+	"\abaggage\x18\x1e \x01(\tR\abaggage\"U\n" +
 	"\x03Put\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1b\n" +
@@ -5952,7 +5980,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\asegment\x18\x01 \x01(\rR\asegment\"(\n" +
 	"\aCollect\x12\x1d\n" +
 	"\n" +
-	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\xc9\x05\n" +
+	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\x85\x06\n" +
 	"\aExecute\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x1a\n" +
@@ -5979,7 +6007,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"checkpoint\x18\x12 \x01(\v2\x16.mobula.v1.ResolvedArgR\n" +
 	"checkpoint\x12!\n" +
 	"\fneeds_permit\x18\x13 \x01(\bR\vneedsPermit\x12\x12\n" +
-	"\x04name\x18\x14 \x01(\tR\x04name\x1a<\n" +
+	"\x04name\x18\x14 \x01(\tR\x04name\x12\x18\n" +
+	"\abaggage\x18\x1e \x01(\tR\abaggage\x12 \n" +
+	"\fsent_unix_ns\x18\x1f \x01(\x03R\n" +
+	"sentUnixNs\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"Z\n" +

@@ -86,7 +86,7 @@ const (
 	TaskState_TASK_STATE_WAITING TaskState = 1
 	// Its arguments are ready; it waits for resources, a worker, its turn or its actor.
 	TaskState_TASK_STATE_QUEUED TaskState = 2
-	// A worker has it: it runs, or is next there.
+	// A worker has begun it. Older nodes also use this state for a task that waits for its turn in a worker.
 	TaskState_TASK_STATE_RUNNING TaskState = 3
 	// It runs and waits in a get; it has released its CPUs.
 	TaskState_TASK_STATE_BLOCKED TaskState = 4
@@ -1946,8 +1946,10 @@ type ListTasksRequest struct {
 	WorkerId []byte `protobuf:"bytes,13,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// Only tasks that were submitted after this time, Unix time in nanoseconds; 0 for all.
 	SubmittedAfterUnixNs int64 `protobuf:"varint,14,opt,name=submitted_after_unix_ns,json=submittedAfterUnixNs,proto3" json:"submitted_after_unix_ns,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
+	ByExecutor    bool `protobuf:"varint,20,opt,name=by_executor,json=byExecutor,proto3" json:"by_executor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTasksRequest) Reset() {
@@ -2078,6 +2080,13 @@ func (x *ListTasksRequest) GetSubmittedAfterUnixNs() int64 {
 	return 0
 }
 
+func (x *ListTasksRequest) GetByExecutor() bool {
+	if x != nil {
+		return x.ByExecutor
+	}
+	return false
+}
+
 // ListTasksResponse has the tasks.
 type ListTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2091,8 +2100,10 @@ type ListTasksResponse struct {
 	Coverage *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	// Set by nodes that know newest_first and the filters after it. If a request uses them, older nodes are reported as missing.
 	KnowsAllFilters bool `protobuf:"varint,5,opt,name=knows_all_filters,json=knowsAllFilters,proto3" json:"knows_all_filters,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the node has honoured by_executor.
+	ByExecutor    bool `protobuf:"varint,20,opt,name=by_executor,json=byExecutor,proto3" json:"by_executor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTasksResponse) Reset() {
@@ -2160,11 +2171,20 @@ func (x *ListTasksResponse) GetKnowsAllFilters() bool {
 	return false
 }
 
+func (x *ListTasksResponse) GetByExecutor() bool {
+	if x != nil {
+		return x.ByExecutor
+	}
+	return false
+}
+
 // SummarizeTasksRequest asks how many tasks there are.
 type SummarizeTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whose tasks.
-	Scope         Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
+	ByExecutor    bool `protobuf:"varint,20,opt,name=by_executor,json=byExecutor,proto3" json:"by_executor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2204,6 +2224,13 @@ func (x *SummarizeTasksRequest) GetScope() Scope {
 		return x.Scope
 	}
 	return Scope_SCOPE_UNSPECIFIED
+}
+
+func (x *SummarizeTasksRequest) GetByExecutor() bool {
+	if x != nil {
+		return x.ByExecutor
+	}
+	return false
 }
 
 // TaskSummary counts the tasks of one function that are in one state.
@@ -2287,7 +2314,9 @@ type SummarizeTasksResponse struct {
 	// How many tasks there are in all.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// Set for SCOPE_CLUSTER.
-	Coverage      *Coverage `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	Coverage *Coverage `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	// Whether the node has honoured by_executor.
+	ByExecutor    bool `protobuf:"varint,20,opt,name=by_executor,json=byExecutor,proto3" json:"by_executor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2341,6 +2370,13 @@ func (x *SummarizeTasksResponse) GetCoverage() *Coverage {
 		return x.Coverage
 	}
 	return nil
+}
+
+func (x *SummarizeTasksResponse) GetByExecutor() bool {
+	if x != nil {
+		return x.ByExecutor
+	}
+	return false
 }
 
 // ActorInfo is an actor.
@@ -3208,7 +3244,11 @@ type JobInfo struct {
 	// Its workers.
 	Workers uint32 `protobuf:"varint,3,opt,name=workers,proto3" json:"workers,omitempty"`
 	// Memory that its specs and inline values occupy at the node, in bytes.
-	InlineBytes   uint64 `protobuf:"varint,4,opt,name=inline_bytes,json=inlineBytes,proto3" json:"inline_bytes,omitempty"`
+	InlineBytes uint64 `protobuf:"varint,4,opt,name=inline_bytes,json=inlineBytes,proto3" json:"inline_bytes,omitempty"`
+	// The submission whose command started the job; empty for other jobs. If that submission has failed or was stopped, `record` says so.
+	SubmissionId string `protobuf:"bytes,10,opt,name=submission_id,json=submissionId,proto3" json:"submission_id,omitempty"`
+	// Whether Mobula runs the job for itself, such as the supervisor of a submission or the proxy of Serve.
+	Internal      bool `protobuf:"varint,11,opt,name=internal,proto3" json:"internal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3271,6 +3311,20 @@ func (x *JobInfo) GetInlineBytes() uint64 {
 	return 0
 }
 
+func (x *JobInfo) GetSubmissionId() string {
+	if x != nil {
+		return x.SubmissionId
+	}
+	return ""
+}
+
+func (x *JobInfo) GetInternal() bool {
+	if x != nil {
+		return x.Internal
+	}
+	return false
+}
+
 // ListJobsRequest asks for jobs. Filters that are set must all match.
 type ListJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3283,7 +3337,9 @@ type ListJobsRequest struct {
 	// The nodes whose work is counted. With SCOPE_CLUSTER, each job's counts are summed over all nodes.
 	Scope Scope `protobuf:"varint,4,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
-	JobId         []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	JobId []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Whether to leave out the jobs that Mobula runs for itself. Older nodes ignore it.
+	HideInternal  bool `protobuf:"varint,10,opt,name=hide_internal,json=hideInternal,proto3" json:"hide_internal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3353,6 +3409,13 @@ func (x *ListJobsRequest) GetJobId() []byte {
 	return nil
 }
 
+func (x *ListJobsRequest) GetHideInternal() bool {
+	if x != nil {
+		return x.HideInternal
+	}
+	return false
+}
+
 // ListJobsResponse has the jobs.
 type ListJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3363,7 +3426,9 @@ type ListJobsResponse struct {
 	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
-	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	Coverage *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	// How many jobs hide_internal has left out.
+	Hidden        uint64 `protobuf:"varint,10,opt,name=hidden,proto3" json:"hidden,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3424,6 +3489,13 @@ func (x *ListJobsResponse) GetCoverage() *Coverage {
 		return x.Coverage
 	}
 	return nil
+}
+
+func (x *ListJobsResponse) GetHidden() uint64 {
+	if x != nil {
+		return x.Hidden
+	}
+	return 0
 }
 
 // WorkerInfo is a worker process.
@@ -5458,7 +5530,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd3\x03\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xf4\x03\n" +
 	"\x10ListTasksRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12*\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x14.mobula.v1.TaskStateR\x05state\x12\x15\n" +
@@ -5475,24 +5547,32 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x0eparent_task_id\x18\v \x01(\fR\fparentTaskId\x12\x17\n" +
 	"\anode_id\x18\f \x01(\fR\x06nodeId\x12\x1b\n" +
 	"\tworker_id\x18\r \x01(\fR\bworkerId\x125\n" +
-	"\x17submitted_after_unix_ns\x18\x0e \x01(\x03R\x14submittedAfterUnixNs\"\xd9\x01\n" +
+	"\x17submitted_after_unix_ns\x18\x0e \x01(\x03R\x14submittedAfterUnixNs\x12\x1f\n" +
+	"\vby_executor\x18\x14 \x01(\bR\n" +
+	"byExecutor\"\xfa\x01\n" +
 	"\x11ListTasksResponse\x12)\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x13.mobula.v1.TaskInfoR\x05tasks\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
 	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12*\n" +
-	"\x11knows_all_filters\x18\x05 \x01(\bR\x0fknowsAllFilters\"?\n" +
+	"\x11knows_all_filters\x18\x05 \x01(\bR\x0fknowsAllFilters\x12\x1f\n" +
+	"\vby_executor\x18\x14 \x01(\bR\n" +
+	"byExecutor\"`\n" +
 	"\x15SummarizeTasksRequest\x12&\n" +
-	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\x98\x01\n" +
+	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x1f\n" +
+	"\vby_executor\x18\x14 \x01(\bR\n" +
+	"byExecutor\"\x98\x01\n" +
 	"\vTaskSummary\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12*\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x14.mobula.v1.TaskStateR\x05state\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\x04R\x05count\"\x8b\x01\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\"\xac\x01\n" +
 	"\x16SummarizeTasksResponse\x12*\n" +
 	"\x04rows\x18\x01 \x03(\v2\x16.mobula.v1.TaskSummaryR\x04rows\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12/\n" +
-	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xe7\x03\n" +
+	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12\x1f\n" +
+	"\vby_executor\x18\x14 \x01(\bR\n" +
+	"byExecutor\"\xe7\x03\n" +
 	"\tActorInfo\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.mobula.v1.ActorRecordR\x06record\x12#\n" +
 	"\rwaiting_calls\x18\x02 \x01(\x04R\fwaitingCalls\x12#\n" +
@@ -5572,24 +5652,31 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.mobula.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\x8a\x01\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xcb\x01\n" +
 	"\aJobInfo\x12,\n" +
 	"\x06record\x18\x01 \x01(\v2\x14.mobula.v1.JobRecordR\x06record\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\x04R\x05tasks\x12\x18\n" +
 	"\aworkers\x18\x03 \x01(\rR\aworkers\x12!\n" +
-	"\finline_bytes\x18\x04 \x01(\x04R\vinlineBytes\"\xb3\x01\n" +
+	"\finline_bytes\x18\x04 \x01(\x04R\vinlineBytes\x12#\n" +
+	"\rsubmission_id\x18\n" +
+	" \x01(\tR\fsubmissionId\x12\x1a\n" +
+	"\binternal\x18\v \x01(\bR\binternal\"\xd8\x01\n" +
 	"\x0fListJobsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12,\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x14.mobula.v1.JobStatusR\x06status\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\fR\tpageToken\x12&\n" +
 	"\x05scope\x18\x04 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x15\n" +
-	"\x06job_id\x18\x05 \x01(\fR\x05jobId\"\xa9\x01\n" +
+	"\x06job_id\x18\x05 \x01(\fR\x05jobId\x12#\n" +
+	"\rhide_internal\x18\n" +
+	" \x01(\bR\fhideInternal\"\xc1\x01\n" +
 	"\x10ListJobsResponse\x12&\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x12.mobula.v1.JobInfoR\x04jobs\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xbe\x03\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12\x16\n" +
+	"\x06hidden\x18\n" +
+	" \x01(\x04R\x06hidden\"\xbe\x03\n" +
 	"\n" +
 	"WorkerInfo\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\fR\bworkerId\x12\x15\n" +

@@ -122,7 +122,7 @@ class FunctionEdge(_message.Message):
     def __init__(self, producer: _Optional[str] = ..., consumer: _Optional[str] = ..., count: _Optional[int] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class FailureGroup(_message.Message):
-    __slots__ = ("function", "error_type", "location", "from_argument", "count", "first_unix_ns", "last_unix_ns", "error", "node_id")
+    __slots__ = ("function", "error_type", "location", "from_argument", "count", "first_unix_ns", "last_unix_ns", "error", "node_id", "other_messages")
     FUNCTION_FIELD_NUMBER: _ClassVar[int]
     ERROR_TYPE_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
@@ -132,6 +132,7 @@ class FailureGroup(_message.Message):
     LAST_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    OTHER_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     function: str
     error_type: str
     location: str
@@ -141,7 +142,8 @@ class FailureGroup(_message.Message):
     last_unix_ns: int
     error: _value_pb2.ErrorValue
     node_id: bytes
-    def __init__(self, function: _Optional[str] = ..., error_type: _Optional[str] = ..., location: _Optional[str] = ..., from_argument: bool = ..., count: _Optional[int] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    other_messages: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, function: _Optional[str] = ..., error_type: _Optional[str] = ..., location: _Optional[str] = ..., from_argument: bool = ..., count: _Optional[int] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., node_id: _Optional[bytes] = ..., other_messages: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetWaitingRequest(_message.Message):
     __slots__ = ("scope", "job_id", "autoscaler_only")

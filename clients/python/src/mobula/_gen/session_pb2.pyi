@@ -305,7 +305,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "caller", "name")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "caller", "name", "baggage")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -322,6 +322,7 @@ class Submit(_message.Message):
     SPARED_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    BAGGAGE_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     task_id: bytes
     template: int
@@ -338,7 +339,8 @@ class Submit(_message.Message):
     spared: int
     caller: int
     name: str
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., caller: _Optional[int] = ..., name: _Optional[str] = ...) -> None: ...
+    baggage: str
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ...) -> None: ...
 
 class Put(_message.Message):
     __slots__ = ("object_id", "value", "call_site")
@@ -882,7 +884,7 @@ class Collect(_message.Message):
     def __init__(self, held_bytes: _Optional[int] = ...) -> None: ...
 
 class Execute(_message.Message):
-    __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint", "needs_permit", "name")
+    __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint", "needs_permit", "name", "baggage", "sent_unix_ns")
     class ResourcesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -910,6 +912,8 @@ class Execute(_message.Message):
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     NEEDS_PERMIT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    BAGGAGE_FIELD_NUMBER: _ClassVar[int]
+    SENT_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     handle: int
     lane: int
     template: int
@@ -930,7 +934,9 @@ class Execute(_message.Message):
     checkpoint: _task_pb2.ResolvedArg
     needs_permit: bool
     name: str
-    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: bool = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: bool = ..., name: _Optional[str] = ...) -> None: ...
+    baggage: str
+    sent_unix_ns: int
+    def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: bool = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: bool = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., sent_unix_ns: _Optional[int] = ...) -> None: ...
 
 class Checkpoint(_message.Message):
     __slots__ = ("actor_id", "object_id", "value")

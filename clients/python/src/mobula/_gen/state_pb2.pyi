@@ -395,7 +395,7 @@ class TaskInfo(_message.Message):
     def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: bool = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids", "newest_first", "actor_id", "parent_task_id", "node_id", "worker_id", "submitted_after_unix_ns")
+    __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids", "newest_first", "actor_id", "parent_task_id", "node_id", "worker_id", "submitted_after_unix_ns", "by_executor")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -410,6 +410,7 @@ class ListTasksRequest(_message.Message):
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     WORKER_ID_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_AFTER_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    BY_EXECUTOR_FIELD_NUMBER: _ClassVar[int]
     limit: int
     state: TaskState
     job_id: bytes
@@ -424,27 +425,32 @@ class ListTasksRequest(_message.Message):
     node_id: bytes
     worker_id: bytes
     submitted_after_unix_ns: int
-    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., task_ids: _Optional[_Iterable[bytes]] = ..., newest_first: bool = ..., actor_id: _Optional[bytes] = ..., parent_task_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., submitted_after_unix_ns: _Optional[int] = ...) -> None: ...
+    by_executor: bool
+    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., task_ids: _Optional[_Iterable[bytes]] = ..., newest_first: bool = ..., actor_id: _Optional[bytes] = ..., parent_task_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., submitted_after_unix_ns: _Optional[int] = ..., by_executor: bool = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
-    __slots__ = ("tasks", "total", "next_page_token", "coverage", "knows_all_filters")
+    __slots__ = ("tasks", "total", "next_page_token", "coverage", "knows_all_filters", "by_executor")
     TASKS_FIELD_NUMBER: _ClassVar[int]
     TOTAL_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     COVERAGE_FIELD_NUMBER: _ClassVar[int]
     KNOWS_ALL_FILTERS_FIELD_NUMBER: _ClassVar[int]
+    BY_EXECUTOR_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[TaskInfo]
     total: int
     next_page_token: bytes
     coverage: Coverage
     knows_all_filters: bool
-    def __init__(self, tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., knows_all_filters: bool = ...) -> None: ...
+    by_executor: bool
+    def __init__(self, tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., knows_all_filters: bool = ..., by_executor: bool = ...) -> None: ...
 
 class SummarizeTasksRequest(_message.Message):
-    __slots__ = ("scope",)
+    __slots__ = ("scope", "by_executor")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    BY_EXECUTOR_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
-    def __init__(self, scope: _Optional[_Union[Scope, str]] = ...) -> None: ...
+    by_executor: bool
+    def __init__(self, scope: _Optional[_Union[Scope, str]] = ..., by_executor: bool = ...) -> None: ...
 
 class TaskSummary(_message.Message):
     __slots__ = ("function", "kind", "state", "count")
@@ -459,14 +465,16 @@ class TaskSummary(_message.Message):
     def __init__(self, function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., count: _Optional[int] = ...) -> None: ...
 
 class SummarizeTasksResponse(_message.Message):
-    __slots__ = ("rows", "total", "coverage")
+    __slots__ = ("rows", "total", "coverage", "by_executor")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     TOTAL_FIELD_NUMBER: _ClassVar[int]
     COVERAGE_FIELD_NUMBER: _ClassVar[int]
+    BY_EXECUTOR_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[TaskSummary]
     total: int
     coverage: Coverage
-    def __init__(self, rows: _Optional[_Iterable[_Union[TaskSummary, _Mapping]]] = ..., total: _Optional[int] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
+    by_executor: bool
+    def __init__(self, rows: _Optional[_Iterable[_Union[TaskSummary, _Mapping]]] = ..., total: _Optional[int] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., by_executor: bool = ...) -> None: ...
 
 class ActorInfo(_message.Message):
     __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env")
@@ -634,42 +642,50 @@ class ListNodesResponse(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[_Union[NodeInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
 
 class JobInfo(_message.Message):
-    __slots__ = ("record", "tasks", "workers", "inline_bytes")
+    __slots__ = ("record", "tasks", "workers", "inline_bytes", "submission_id", "internal")
     RECORD_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     INLINE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SUBMISSION_ID_FIELD_NUMBER: _ClassVar[int]
+    INTERNAL_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.JobRecord
     tasks: int
     workers: int
     inline_bytes: int
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.JobRecord, _Mapping]] = ..., tasks: _Optional[int] = ..., workers: _Optional[int] = ..., inline_bytes: _Optional[int] = ...) -> None: ...
+    submission_id: str
+    internal: bool
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.JobRecord, _Mapping]] = ..., tasks: _Optional[int] = ..., workers: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., submission_id: _Optional[str] = ..., internal: bool = ...) -> None: ...
 
 class ListJobsRequest(_message.Message):
-    __slots__ = ("limit", "status", "page_token", "scope", "job_id")
+    __slots__ = ("limit", "status", "page_token", "scope", "job_id", "hide_internal")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    HIDE_INTERNAL_FIELD_NUMBER: _ClassVar[int]
     limit: int
     status: _controlplane_pb2.JobStatus
     page_token: bytes
     scope: Scope
     job_id: bytes
-    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.JobStatus, str]] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., job_id: _Optional[bytes] = ...) -> None: ...
+    hide_internal: bool
+    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.JobStatus, str]] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., job_id: _Optional[bytes] = ..., hide_internal: bool = ...) -> None: ...
 
 class ListJobsResponse(_message.Message):
-    __slots__ = ("jobs", "total", "next_page_token", "coverage")
+    __slots__ = ("jobs", "total", "next_page_token", "coverage", "hidden")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     TOTAL_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     COVERAGE_FIELD_NUMBER: _ClassVar[int]
+    HIDDEN_FIELD_NUMBER: _ClassVar[int]
     jobs: _containers.RepeatedCompositeFieldContainer[JobInfo]
     total: int
     next_page_token: bytes
     coverage: Coverage
-    def __init__(self, jobs: _Optional[_Iterable[_Union[JobInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
+    hidden: int
+    def __init__(self, jobs: _Optional[_Iterable[_Union[JobInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., hidden: _Optional[int] = ...) -> None: ...
 
 class WorkerInfo(_message.Message):
     __slots__ = ("worker_id", "job_id", "pid", "state", "language", "isolation", "tasks", "actors", "started_unix_ns", "ended_unix_ns", "exit", "exit_type", "node_id")

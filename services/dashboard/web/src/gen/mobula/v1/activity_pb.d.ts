@@ -722,6 +722,13 @@ export declare type FailureGroup = Message<"mobula.v1.FailureGroup"> & {
    * @generated from field: bytes node_id = 9;
    */
   nodeId: Uint8Array;
+
+  /**
+   * The first lines of up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
+   *
+   * @generated from field: repeated string other_messages = 20;
+   */
+  otherMessages: string[];
 };
 
 /**
@@ -792,6 +799,13 @@ export declare type FailureGroupJson = {
    * @generated from field: bytes node_id = 9;
    */
   nodeId?: string;
+
+  /**
+   * The first lines of up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
+   *
+   * @generated from field: repeated string other_messages = 20;
+   */
+  otherMessages?: string[];
 };
 
 /**

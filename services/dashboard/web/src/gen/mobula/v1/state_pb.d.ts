@@ -1479,6 +1479,13 @@ export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
    * @generated from field: int64 submitted_after_unix_ns = 14;
    */
   submittedAfterUnixNs: bigint;
+
+  /**
+   * For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor: boolean;
 };
 
 /**
@@ -1584,6 +1591,13 @@ export declare type ListTasksRequestJson = {
    * @generated from field: int64 submitted_after_unix_ns = 14;
    */
   submittedAfterUnixNs?: string;
+
+  /**
+   * For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor?: boolean;
 };
 
 /**
@@ -1632,6 +1646,13 @@ export declare type ListTasksResponse = Message<"mobula.v1.ListTasksResponse"> &
    * @generated from field: bool knows_all_filters = 5;
    */
   knowsAllFilters: boolean;
+
+  /**
+   * Whether the node has honoured by_executor.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor: boolean;
 };
 
 /**
@@ -1674,6 +1695,13 @@ export declare type ListTasksResponseJson = {
    * @generated from field: bool knows_all_filters = 5;
    */
   knowsAllFilters?: boolean;
+
+  /**
+   * Whether the node has honoured by_executor.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor?: boolean;
 };
 
 /**
@@ -1694,6 +1722,13 @@ export declare type SummarizeTasksRequest = Message<"mobula.v1.SummarizeTasksReq
    * @generated from field: mobula.v1.Scope scope = 1;
    */
   scope: Scope;
+
+  /**
+   * For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor: boolean;
 };
 
 /**
@@ -1708,6 +1743,13 @@ export declare type SummarizeTasksRequestJson = {
    * @generated from field: mobula.v1.Scope scope = 1;
    */
   scope?: ScopeJson;
+
+  /**
+   * For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor?: boolean;
 };
 
 /**
@@ -1818,6 +1860,13 @@ export declare type SummarizeTasksResponse = Message<"mobula.v1.SummarizeTasksRe
    * @generated from field: mobula.v1.Coverage coverage = 3;
    */
   coverage?: Coverage | undefined;
+
+  /**
+   * Whether the node has honoured by_executor.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor: boolean;
 };
 
 /**
@@ -1846,6 +1895,13 @@ export declare type SummarizeTasksResponseJson = {
    * @generated from field: mobula.v1.Coverage coverage = 3;
    */
   coverage?: CoverageJson;
+
+  /**
+   * Whether the node has honoured by_executor.
+   *
+   * @generated from field: bool by_executor = 20;
+   */
+  byExecutor?: boolean;
 };
 
 /**
@@ -2879,6 +2935,20 @@ export declare type JobInfo = Message<"mobula.v1.JobInfo"> & {
    * @generated from field: uint64 inline_bytes = 4;
    */
   inlineBytes: bigint;
+
+  /**
+   * The submission whose command started the job; empty for other jobs. If that submission has failed or was stopped, `record` says so.
+   *
+   * @generated from field: string submission_id = 10;
+   */
+  submissionId: string;
+
+  /**
+   * Whether Mobula runs the job for itself, such as the supervisor of a submission or the proxy of Serve.
+   *
+   * @generated from field: bool internal = 11;
+   */
+  internal: boolean;
 };
 
 /**
@@ -2914,6 +2984,20 @@ export declare type JobInfoJson = {
    * @generated from field: uint64 inline_bytes = 4;
    */
   inlineBytes?: string;
+
+  /**
+   * The submission whose command started the job; empty for other jobs. If that submission has failed or was stopped, `record` says so.
+   *
+   * @generated from field: string submission_id = 10;
+   */
+  submissionId?: string;
+
+  /**
+   * Whether Mobula runs the job for itself, such as the supervisor of a submission or the proxy of Serve.
+   *
+   * @generated from field: bool internal = 11;
+   */
+  internal?: boolean;
 };
 
 /**
@@ -2962,6 +3046,13 @@ export declare type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
    * @generated from field: bytes job_id = 5;
    */
   jobId: Uint8Array;
+
+  /**
+   * Whether to leave out the jobs that Mobula runs for itself. Older nodes ignore it.
+   *
+   * @generated from field: bool hide_internal = 10;
+   */
+  hideInternal: boolean;
 };
 
 /**
@@ -3004,6 +3095,13 @@ export declare type ListJobsRequestJson = {
    * @generated from field: bytes job_id = 5;
    */
   jobId?: string;
+
+  /**
+   * Whether to leave out the jobs that Mobula runs for itself. Older nodes ignore it.
+   *
+   * @generated from field: bool hide_internal = 10;
+   */
+  hideInternal?: boolean;
 };
 
 /**
@@ -3045,6 +3143,13 @@ export declare type ListJobsResponse = Message<"mobula.v1.ListJobsResponse"> & {
    * @generated from field: mobula.v1.Coverage coverage = 4;
    */
   coverage?: Coverage | undefined;
+
+  /**
+   * How many jobs hide_internal has left out.
+   *
+   * @generated from field: uint64 hidden = 10;
+   */
+  hidden: bigint;
 };
 
 /**
@@ -3080,6 +3185,13 @@ export declare type ListJobsResponseJson = {
    * @generated from field: mobula.v1.Coverage coverage = 4;
    */
   coverage?: CoverageJson;
+
+  /**
+   * How many jobs hide_internal has left out.
+   *
+   * @generated from field: uint64 hidden = 10;
+   */
+  hidden?: string;
 };
 
 /**
@@ -5236,7 +5348,7 @@ export enum TaskState {
   QUEUED = 2,
 
   /**
-   * A worker has it: it runs, or is next there.
+   * A worker has begun it. Older nodes also use this state for a task that waits for its turn in a worker.
    *
    * @generated from enum value: TASK_STATE_RUNNING = 3;
    */
