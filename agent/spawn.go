@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
@@ -42,7 +43,7 @@ func Spawn(ctx context.Context, cfg Config, kept bool) (_ *Spawned, err error) {
 	if kept {
 		settings[KeptSetting] = "1"
 	}
-	p := &Spawned{dir: cfg.Dir, cmd: exec.Command("/proc/self/exe"), ended: make(chan struct{})} // not CommandContext: the node must outlive ctx until Close
+	p := &Spawned{dir: cfg.Dir, cmd: exec.Command(platform.Executable()), ended: make(chan struct{})} // not CommandContext: the node must outlive ctx until Close
 	p.cmd.Args = []string{os.Args[0]}
 	p.cmd.Stdout, p.cmd.Stderr = os.Stderr, os.Stderr
 	// A terminal signals a whole process group. The driver decides what Ctrl-C means, because it may want to finish its work.

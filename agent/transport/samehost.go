@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"time"
 
 	"github.com/mobula-dev/mobula/agent/authority"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/peercred"
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // Nodes on the same host can connect through an abstract Unix socket, which has no file and disappears with its process. Both nodes present
@@ -32,7 +32,7 @@ func sameHostSocket(node id.Node) string { return "@mobula-" + node.String() }
 
 // ListenSameHost listens for other nodes on this host. Pass the listener to Serve, with BareProtocols.
 func (i *Identity) ListenSameHost(ctx context.Context) (net.Listener, error) {
-	if runtime.GOOS != "linux" {
+	if !platform.Linux {
 		return nil, errNotSameHost // Only Linux has abstract sockets.
 	}
 	l, err := new(net.ListenConfig).Listen(ctx, "unix", sameHostSocket(i.node))
@@ -56,7 +56,7 @@ var errNotSameHost = errors.New("the node is not on this machine")
 
 // DialSameHost connects to a node if it is on this host and runs as the same user.
 func (i *Identity) DialSameHost(ctx context.Context, node id.Node, protocol string) (net.Conn, error) {
-	if runtime.GOOS != "linux" {
+	if !platform.Linux {
 		return nil, errNotSameHost
 	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 const (
@@ -84,7 +85,7 @@ func startDetached(log *os.File) (process *os.Process, ready *os.File, err error
 	if err != nil {
 		return nil, nil, err
 	}
-	self := "/proc/self/exe" // This is still the running program even if its file was replaced.
+	self := platform.Executable()
 	if _, err := os.Stat(self); err != nil {
 		if self, err = os.Executable(); err != nil {
 			return nil, nil, errors.Join(err, ready.Close(), theirs.Close())

@@ -9,10 +9,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // ErrElsewhere says that no process with the pid has the file here. That is also so for a moment while the holder exits.
@@ -28,7 +29,7 @@ func Signal(path string, pid int, signal syscall.Signal) error {
 		return err
 	}
 	defer process.Release() //nolint:errcheck // it only closes a descriptor
-	if runtime.GOOS == "linux" && !has(pid, path) {
+	if platform.Linux && !has(pid, path) {
 		return ErrElsewhere
 	}
 	if err := process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
+
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // Machine is a view of the machine from this process. Its methods read the current figures, and may be called from any goroutine.
@@ -17,10 +19,18 @@ type Machine struct {
 	affinity int
 	// groups are the directories of the process's control groups, innermost first.
 	groups []string
+	// total returns the machine's memory on a system without /proc. It is nil on Linux.
+	total func() (uint64, error)
 }
 
 // This returns the machine on which the process runs.
-func This() *Machine { return New(os.DirFS("/"), runtime.NumCPU()) }
+func This() *Machine {
+	m := New(os.DirFS("/"), runtime.NumCPU())
+	if !platform.Linux {
+		m.total = platform.Memory
+	}
+	return m
+}
 
 // New returns the machine whose /proc and /sys are below root, for a process that may run on affinity CPUs.
 func New(root fs.FS, affinity int) *Machine {

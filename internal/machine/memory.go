@@ -24,6 +24,10 @@ type Memory struct{ Used, Total uint64 }
 func (m *Machine) MemoryLimit() (uint64, error) {
 	text, err := fs.ReadFile(m.root, "proc/meminfo")
 	total, ok := ProcBytes(text, "MemTotal:")
+	if !ok && m.total != nil {
+		total, err = m.total()
+		ok = err == nil
+	}
 	if !ok {
 		total, err = assumedMemory, errors.Join(errors.New("/proc/meminfo has no MemTotal"), err)
 	}

@@ -1,3 +1,5 @@
+//go:build !portable
+
 package registry
 
 import "github.com/mobula-dev/mobula/internal/takeover/guard"

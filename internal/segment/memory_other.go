@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !linux || portable
 
 package segment
 
@@ -29,7 +29,7 @@ func checkSeals(*os.File) error { return nil }
 func advise([]byte) {}
 
 // zeros is what back writes.
-var zeros [64 << 10]byte
+var zeros [stepBytes]byte
 
 // back takes room on the disk by writing zeros, so that a full disk is an error and not a signal.
 func back(f *os.File, _ []byte, offset, n uint64) error {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // An init function that takes the process over never returns, so what is initialised after it is missing in workers. The go command gives files
@@ -102,12 +104,16 @@ func numberedAbove(executable io.ReaderAt, prefix string, number int) bool {
 	}
 }
 
-// functionTable returns the section of an ELF file of 64 bits in which the Go linker puts the names of functions; nothing if there is none.
+// functionTable returns the section of an ELF or Mach-O file of 64 bits in which the Go linker puts the names of functions; nothing if there is none.
 // Package debug/elf would do it too, and add a megabyte to every program.
 func functionTable(executable io.ReaderAt) *io.SectionReader {
 	none := io.NewSectionReader(executable, 0, 0)
 	var head [64]byte
-	if _, err := executable.ReadAt(head[:], 0); err != nil || !bytes.HasPrefix(head[:], []byte("\x7fELF\x02\x01")) {
+	_, err := executable.ReadAt(head[:], 0)
+	if bytes.HasPrefix(head[:], []byte(platform.MachO)) {
+		return machOFunctionTable(executable)
+	}
+	if err != nil || !bytes.HasPrefix(head[:], []byte("\x7fELF\x02\x01")) {
 		return none
 	}
 	le := binary.LittleEndian
@@ -125,16 +131,32 @@ func functionTable(executable io.ReaderAt) *io.SectionReader {
 		name, from, length := section(i)
 		var text [16]byte
 		if n, _ := executable.ReadAt(text[:], offset+int64(name)); strings.HasPrefix(string(text[:n]), ".gopclntab\x00") {
-			// It begins with a header that says where in it the names lie.
-			var h [48]byte
-			if _, err := executable.ReadAt(h[:], from); err != nil {
-				return none
-			}
-			if first, end := le.Uint64(h[32:]), le.Uint64(h[40:]); first < end && end <= uint64(length) {
-				from, length = from+int64(first), int64(end-first)
-			}
-			return io.NewSectionReader(executable, from, length)
+			return functionNames(executable, from, length)
 		}
 	}
 	return none
+}
+
+// machOFunctionTable finds the section's header by its name, among the load commands at the start of the file.
+func machOFunctionTable(executable io.ReaderAt) *io.SectionReader {
+	commands := make([]byte, 32<<10)
+	n, _ := executable.ReadAt(commands, 0) // What could be read is searched.
+	at := bytes.Index(commands[:n], []byte("__gopclntab\x00"))
+	if at < 0 || at+52 > n {
+		return io.NewSectionReader(executable, 0, 0)
+	}
+	length, from := binary.LittleEndian.Uint64(commands[at+40:]), binary.LittleEndian.Uint32(commands[at+48:])
+	return functionNames(executable, int64(from), int64(length))
+}
+
+// functionNames narrows the section to the names. It begins with a header that says where they are.
+func functionNames(executable io.ReaderAt, from, length int64) *io.SectionReader {
+	var h [48]byte
+	if _, err := executable.ReadAt(h[:], from); err != nil {
+		return io.NewSectionReader(executable, 0, 0)
+	}
+	if first, end := binary.LittleEndian.Uint64(h[32:]), binary.LittleEndian.Uint64(h[40:]); first < end && end <= uint64(length) {
+		from, length = from+int64(first), int64(end-first)
+	}
+	return io.NewSectionReader(executable, from, length)
 }

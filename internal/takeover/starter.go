@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/cause"
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // Starter is the starter's side of one takeover. Its methods are for one goroutine, but Close may be called from any.
@@ -170,6 +171,9 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	syscall.ForkLock.RUnlock()
 	if err != nil {
 		return nil, nil, fmt.Errorf("make socket pair: %w", err)
+	}
+	for _, fd := range fds {
+		platform.EnlargeBuffers(uintptr(fd)) // The role message must fit.
 	}
 	child := os.NewFile(uintptr(fds[1]), "takeover")
 	conn, err := unixConn(os.NewFile(uintptr(fds[0]), "takeover"))

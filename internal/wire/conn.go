@@ -12,6 +12,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/descriptor"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/records"
 )
 
@@ -83,6 +84,9 @@ func NewConn(nc net.Conn, outMax int) *Conn {
 		if raw, err := sc.SyscallConn(); err == nil {
 			c.raw = raw
 		}
+	}
+	if _, local := nc.(*net.UnixConn); local && c.raw != nil && !platform.Linux {
+		_ = c.raw.Control(platform.EnlargeBuffers) // The first read reports a closed socket.
 	}
 	go c.writeLoop()
 	return c
@@ -318,8 +322,7 @@ func (c *Conn) writeFiles() (int, error) {
 		return 0, errors.New("descriptors need a Unix socket")
 	}
 	n, err := descriptor.Get(first.file, func(fd int) (int, error) {
-		n, _, err := uc.WriteMsgUnix(c.tail[:end], syscall.UnixRights(fd), nil)
-		return n, err
+		return writeWithRights(uc, c.tail[:end], syscall.UnixRights(fd))
 	})
 	if n > 0 {
 		closeFile(first.file)
@@ -388,7 +391,8 @@ func (c *Conn) writeFailed(err error) {
 
 // hungUp reports whether the error of a read or a write says that the peer has closed the socket.
 func hungUp(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) ||
+		!platform.Linux && errors.Is(err, syscall.ENOTCONN)
 }
 
 // Err returns the first fatal error, or nil.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -89,4 +90,21 @@ func parseFiles(oob []byte) ([]*os.File, error) {
 		}
 	}
 	return files, nil
+}
+
+// messageWriter is a Unix socket.
+type messageWriter interface {
+	WriteMsgUnix(b, oob []byte, addr *net.UnixAddr) (n, oobn int, err error)
+}
+
+// writeWithRights writes once, with descriptors. Like every write, it waits until there is room, the socket is closed or its deadline passes.
+// If the descriptors do not fit into the socket's buffer, macOS returns EMSGSIZE instead of EAGAIN.
+func writeWithRights(w messageWriter, b, rights []byte) (int, error) {
+	for {
+		n, _, err := w.WriteMsgUnix(b, rights, nil)
+		if !errors.Is(err, unix.EMSGSIZE) {
+			return n, err
+		}
+		time.Sleep(time.Millisecond)
+	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
@@ -57,8 +58,10 @@ func newGuardLink(p *Pool) (*guardLink, error) {
 		needed: make(chan struct{}), closed: make(chan struct{}), done: make(chan struct{}), groups: make(map[int]bool),
 	}
 	var err error
-	if g.exe, err = os.Open("/proc/self/exe"); err == nil {
-		return g, nil
+	if platform.Linux {
+		if g.exe, err = os.Open(platform.Executable()); err == nil {
+			return g, nil
+		}
 	}
 	if g.path, err = os.Executable(); err != nil {
 		return nil, fmt.Errorf("find this process's program: %w", err)

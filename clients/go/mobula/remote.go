@@ -11,6 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/executable"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // WithWorkerExecutable makes the job's workers run the executable at path, which must be a build of this program for the nodes' system.
@@ -24,7 +25,7 @@ func WithWorkerExecutable(path string) InitOption {
 // openExecutable opens the executable of the job's workers. It returns nil if a remote driver has no functions, and so needs no workers of its own.
 func (c *initConfig) openExecutable(ctx context.Context) (*os.File, error) {
 	if c.relay == nil && c.workerExecutable == "" {
-		f, err := os.Open(selfPath)
+		f, err := os.Open(platform.Executable())
 		if err != nil {
 			return nil, fmt.Errorf("open this program's executable: %w", err)
 		}

@@ -7,20 +7,17 @@ import (
 	"runtime"
 	"sync"
 
-	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/worker"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/stacks"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
-
-// selfPath is this program's executable, even when its file was replaced or deleted.
-const selfPath = "/proc/self/exe"
 
 // Takeover turns the process into a worker or a node when it was started as one, and then never returns. Generated code calls it from an
 // init function of package main, after all registrations and before main. A program without generated code must call it at the start of main.
@@ -61,7 +58,7 @@ func takeOver() {
 
 // testsFollow reports whether a later init function takes the process over: that of the tests of a program.
 func testsFollow() bool {
-	f, err := os.Open(selfPath)
+	f, err := os.Open(platform.Executable())
 	if err != nil {
 		return false
 	}
@@ -71,7 +68,7 @@ func testsFollow() bool {
 
 // lateInits looks, once for a program, whether it has init functions that workers lack, and says so.
 var lateInits = sync.OnceFunc(func() {
-	f, err := os.Open(selfPath)
+	f, err := os.Open(platform.Executable())
 	if err != nil {
 		return
 	}

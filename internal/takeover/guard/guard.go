@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 const (
@@ -48,6 +50,12 @@ const (
 // Moment is a time on this machine's monotonic clock in milliseconds, the same for all its processes. It wraps around after 49 days, so two can be
 // compared that are less than half of that apart. While the machine is suspended the clock stands still.
 type Moment uint32
+
+func now() Moment {
+	var t unix.Timespec
+	_ = unix.ClockGettime(platform.AwakeClock, &t) // The system always has this clock.
+	return Moment(t.Nano() / int64(time.Millisecond))
+}
 
 // In returns the moment that is d away.
 func In(d time.Duration) Moment { return now() + Moment(d.Milliseconds()) }

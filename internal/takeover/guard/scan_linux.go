@@ -1,3 +1,5 @@
+//go:build !portable
+
 package guard
 
 import (
@@ -12,13 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// now reads the monotonic clock.
-func now() Moment {
-	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // Linux always has this clock.
-	return Moment(t.Nano() / int64(time.Millisecond))
-}
 
 // Process is what /proc tells of a process.
 type Process struct {

@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !linux || portable
 
 package guard
 
@@ -6,9 +6,6 @@ import (
 	"syscall"
 	"time"
 )
-
-// now stands still: without Linux there are no leases.
-func now() Moment { return 0 }
 
 // sweep kills the groups. Without /proc, processes that left their group are not found, so it never reports that all are gone.
 func sweep(groups map[int]bool, _ string, _ time.Time) bool {

@@ -9,6 +9,8 @@ import (
 	"io"
 	"os"
 	"runtime"
+
+	"github.com/mobula-dev/mobula/internal/platform"
 )
 
 // System is an operating system and a processor, named as GOOS and GOARCH name them.
@@ -34,8 +36,8 @@ func Provide(ctx context.Context, c Config) (string, error) {
 	switch {
 	case c.Given != "":
 		return c.Given, check(c.Given, c.System)
-	case c.System == System{runtime.GOOS, runtime.GOARCH} && runtime.GOOS == "linux":
-		return "/proc/self/exe", nil // That is this program, even if its file was replaced or deleted.
+	case c.System == System{runtime.GOOS, runtime.GOARCH}:
+		return platform.Executable(), nil
 	}
 	p, err := thisProgram()
 	if err != nil {
@@ -55,7 +57,14 @@ func check(path string, system System) error {
 	}
 	defer f.Close() //nolint:errcheck // It is only read.
 	var header [20]byte
-	if _, err := io.ReadFull(f, header[:]); err != nil || string(header[:4]) != "\x7fELF" {
+	_, err = io.ReadFull(f, header[:])
+	if system.OS == "darwin" {
+		if string(header[:4]) != platform.MachO {
+			return fmt.Errorf("%s is not an executable for macOS", path)
+		}
+		return nil
+	}
+	if err != nil || string(header[:4]) != "\x7fELF" {
 		return fmt.Errorf("%s is not an executable for Linux", path)
 	}
 	if want, known := machines[system.Arch]; known && binary.LittleEndian.Uint16(header[18:]) != want {

@@ -1,7 +1,0 @@
-//go:build !linux
-
-package peercred
-
-import "net"
-
-func checkUser(*net.UnixConn, int) error { return nil }

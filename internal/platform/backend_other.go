@@ -1,0 +1,6 @@
+//go:build !linux || portable
+
+package platform
+
+// Linux reports whether this program may use what only Linux has, such as /proc.
+const Linux = false
