@@ -82,10 +82,11 @@ func (w *wiring) apply(e Effect) error {
 		w.mu.Lock()
 		answer := w.answers[e.Request]
 		delete(w.answers, e.Request)
-		w.mu.Unlock()
 		if answer != nil {
-			answer <- e
-		} else if e.Kind == Granted {
+			answer <- e // The channel has room. Without the lock, a request that is withdrawn now would miss its grant.
+		}
+		w.mu.Unlock()
+		if answer == nil && e.Kind == Granted {
 			w.event(func(s *Store) error { return s.GiveBack(e.Session, e.Segment) })
 		}
 	case Freed:
