@@ -148,6 +148,7 @@ nav:
       - reference/python-libraries.md
       - Python errors: python/errors.md
       - typescript-examples.md
+      - nextjs.md
       - cli.md
       - ray-commands.md
       - jobs-api.md

@@ -13,14 +13,30 @@ import { isWorker, loading } from "./task.js";
 /** What the modules of this process have registered, by "file#name". */
 const registered = new Map<string, AnyFunction>();
 let hasReadResult = false;
+/** The file that `defineIn` has chosen for the current registration. */
+let chosenFile: string | undefined;
 
 /** Records that this process has read a result. A worker never evaluates the driver's file beyond that point. */
 export function noteResult(): void {
   hasReadResult = true;
 }
 
+/**
+ * Calls `define`, whose registrations belong to `file`. A bundler may evaluate its module many times, so a repeated name is no error here. The worker that
+ * imports the file reports a name that is really used twice.
+ */
+export function defineIn<T>(file: string, define: () => T): T {
+  chosenFile = file;
+  try {
+    return define();
+  } finally {
+    chosenFile = undefined;
+  }
+}
+
 /** Registers a function under a name in its module, and returns the module's file. `caller` is the function of this package that the program has called. */
 export function register(name: string, code: AnyFunction, caller: AnyFunction): string {
+  if (chosenFile) return chosenFile;
   const file = definingFile(caller);
   if (file === undefined) {
     throw new MobulaError(

@@ -16,6 +16,9 @@ export type Import = (specifier: string) => Promise<object>;
 /** How long an import may take before the worker checks whether it waits for another module, which is paused at `await init()`. */
 const IMPORT_MS = 2000;
 
+const NEXT_HINT =
+  'wrap the configuration of Next.js with withMobula from "mobula/next", and call mobula.remote() directly at the top level of a module';
+
 /** Finds functions and classes by their names. */
 export class Finder {
   readonly #import: Import;
@@ -52,7 +55,9 @@ export class Finder {
     const what = found === undefined ? `neither exports nor registers ${name} when it is imported` : `exports ${name}, which is not a function`;
     throw missing(
       `${module} ${what}; ${has}`,
-      "export the function, or call remote() for it at the top level of the module, before the module first waits for a result",
+      module.includes("/.next/")
+        ? NEXT_HINT
+        : "export the function, or call remote() for it at the top level of the module, before the module first waits for a result",
     );
   }
 
