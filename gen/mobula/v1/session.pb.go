@@ -788,6 +788,10 @@ type Hello struct {
 	ClosedLinkIds []byte `protobuf:"bytes,40,opt,name=closed_link_ids,json=closedLinkIds,proto3" json:"closed_link_ids,omitempty"`
 	// Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
 	UsesPermits bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
+	// Whether the worker honours Execute.report_start. Otherwise a time limit counts from when the node sends the task.
+	ReportsStarts bool `protobuf:"varint,70,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
+	// Between nodes: as in Welcome.
+	TimeOptions bool `protobuf:"varint,71,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Priority of the job, from -9 to 9. The work of a job with a higher priority starts first. See Welcome.priorities.
 	Priority int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
 	// Whether the client cannot receive descriptors. A portable node then sends none, because macOS would leave them open in the client.
@@ -1043,6 +1047,20 @@ func (x *Hello) GetUsesPermits() bool {
 	return false
 }
 
+func (x *Hello) GetReportsStarts() bool {
+	if x != nil {
+		return x.ReportsStarts
+	}
+	return false
+}
+
+func (x *Hello) GetTimeOptions() bool {
+	if x != nil {
+		return x.TimeOptions
+	}
+	return false
+}
+
 func (x *Hello) GetPriority() int32 {
 	if x != nil {
 		return x.Priority
@@ -1214,6 +1232,8 @@ type Welcome struct {
 	BundleSelectors bool `protobuf:"varint,17,opt,name=bundle_selectors,json=bundleSelectors,proto3" json:"bundle_selectors,omitempty"`
 	// Whether the node applies Submit.name.
 	SubmitNames bool `protobuf:"varint,18,opt,name=submit_names,json=submitNames,proto3" json:"submit_names,omitempty"`
+	// Whether the node applies Options.time_limit_ns and Options.retry_delay_ns. An older node would ignore them, so it must not be sent them.
+	TimeOptions bool `protobuf:"varint,70,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
 	Priorities bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
 	// Whether the node uses the portable back end. Its descriptors cannot be opened through /proc, and it answers Query.copy_block.
@@ -1374,6 +1394,13 @@ func (x *Welcome) GetBundleSelectors() bool {
 func (x *Welcome) GetSubmitNames() bool {
 	if x != nil {
 		return x.SubmitNames
+	}
+	return false
+}
+
+func (x *Welcome) GetTimeOptions() bool {
+	if x != nil {
+		return x.TimeOptions
 	}
 	return false
 }
@@ -4658,6 +4685,8 @@ type Execute struct {
 	// Whether the task must not run twice and waits behind another task. Before the worker starts the task, it writes all pending frames to the socket.
 	// It then needs a permit that has not expired (StartPermit).
 	NeedsPermit bool `protobuf:"varint,19,opt,name=needs_permit,json=needsPermit,proto3" json:"needs_permit,omitempty"`
+	// Whether the worker must write Unblocked with `started` to the socket once it has loaded the code, before it calls the function.
+	ReportStart bool `protobuf:"varint,70,opt,name=report_start,json=reportStart,proto3" json:"report_start,omitempty"`
 	// Display name of the task, if its Submit has one.
 	Name string `protobuf:"bytes,20,opt,name=name,proto3" json:"name,omitempty"`
 	// W3C baggage.
@@ -4827,6 +4856,13 @@ func (x *Execute) GetCheckpoint() *ResolvedArg {
 func (x *Execute) GetNeedsPermit() bool {
 	if x != nil {
 		return x.NeedsPermit
+	}
+	return false
+}
+
+func (x *Execute) GetReportStart() bool {
+	if x != nil {
+		return x.ReportStart
 	}
 	return false
 }
@@ -5291,7 +5327,9 @@ func (x *Awaited) GetNeed() uint32 {
 type Unblocked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The task.
-	Handle        uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
+	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
+	// Whether the frame answers Execute.report_start instead of following Blocked. The task's time limit counts from now.
+	Started       bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5331,6 +5369,13 @@ func (x *Unblocked) GetHandle() uint64 {
 		return x.Handle
 	}
 	return 0
+}
+
+func (x *Unblocked) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
 }
 
 // Revoke asks a worker to return the tasks of a lane that have not started.
@@ -5608,7 +5653,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xcc\t\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x96\n" +
+	"\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5646,7 +5692,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
 	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12&\n" +
 	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
-	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12\x1a\n" +
+	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12%\n" +
+	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12!\n" +
+	"\ftime_options\x18G \x01(\bR\vtimeOptions\x12\x1a\n" +
 	"\bpriority\x18* \x01(\x11R\bpriority\x12%\n" +
 	"\x0eno_descriptors\x182 \x01(\bR\rnoDescriptors\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
@@ -5664,7 +5712,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xfb\x04\n" +
+	"storeBytes\"\x9e\x05\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5686,7 +5734,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
 	"\x06fences\x18\x10 \x01(\bR\x06fences\x12)\n" +
 	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\x12!\n" +
-	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\x12\x1e\n" +
+	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\x12!\n" +
+	"\ftime_options\x18F \x01(\bR\vtimeOptions\x12\x1e\n" +
 	"\n" +
 	"priorities\x18\x13 \x01(\bR\n" +
 	"priorities\x12\x1a\n" +
@@ -5980,7 +6029,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\asegment\x18\x01 \x01(\rR\asegment\"(\n" +
 	"\aCollect\x12\x1d\n" +
 	"\n" +
-	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\x85\x06\n" +
+	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\xa8\x06\n" +
 	"\aExecute\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x1a\n" +
@@ -6006,7 +6055,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x12 \x01(\v2\x16.mobula.v1.ResolvedArgR\n" +
 	"checkpoint\x12!\n" +
-	"\fneeds_permit\x18\x13 \x01(\bR\vneedsPermit\x12\x12\n" +
+	"\fneeds_permit\x18\x13 \x01(\bR\vneedsPermit\x12!\n" +
+	"\freport_start\x18F \x01(\bR\vreportStart\x12\x12\n" +
 	"\x04name\x18\x14 \x01(\tR\x04name\x12\x18\n" +
 	"\abaggage\x18\x1e \x01(\tR\abaggage\x12 \n" +
 	"\fsent_unix_ns\x18\x1f \x01(\x03R\n" +
@@ -6047,9 +6097,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\aAwaited\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\x12\x12\n" +
-	"\x04need\x18\x02 \x01(\rR\x04need\"#\n" +
+	"\x04need\x18\x02 \x01(\rR\x04need\"=\n" +
 	"\tUnblocked\x12\x16\n" +
-	"\x06handle\x18\x01 \x01(\x04R\x06handle\"\x1c\n" +
+	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x18\n" +
+	"\astarted\x18\x02 \x01(\bR\astarted\"\x1c\n" +
 	"\x06Revoke\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\rR\x04lane\"9\n" +
 	"\aRevoked\x12\x12\n" +

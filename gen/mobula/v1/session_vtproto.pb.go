@@ -77,6 +77,30 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.TimeOptions {
+		i--
+		if m.TimeOptions {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xb8
+	}
+	if m.ReportsStarts {
+		i--
+		if m.ReportsStarts {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.NoDescriptors {
 		i--
 		if m.NoDescriptors {
@@ -442,6 +466,18 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.TimeOptions {
+		i--
+		if m.TimeOptions {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.Portable {
 		i--
 		if m.Portable {
@@ -3052,6 +3088,18 @@ func (m *Execute) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ReportStart {
+		i--
+		if m.ReportStart {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.SentUnixNs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SentUnixNs))
 		i--
@@ -3584,6 +3632,16 @@ func (m *Unblocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.Started {
+		i--
+		if m.Started {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x10
+	}
 	if m.Handle != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
@@ -3923,6 +3981,12 @@ func (m *Hello) SizeVT() (n int) {
 	if m.NoDescriptors {
 		n += 3
 	}
+	if m.ReportsStarts {
+		n += 3
+	}
+	if m.TimeOptions {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4037,6 +4101,9 @@ func (m *Welcome) SizeVT() (n int) {
 		n += 3
 	}
 	if m.Portable {
+		n += 3
+	}
+	if m.TimeOptions {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -5352,6 +5419,9 @@ func (m *Execute) SizeVT() (n int) {
 	if m.SentUnixNs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.SentUnixNs))
 	}
+	if m.ReportStart {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -5513,6 +5583,9 @@ func (m *Unblocked) SizeVT() (n int) {
 	_ = l
 	if m.Handle != 0 {
 		n += 1 + varintSize(uint64(m.Handle))
+	}
+	if m.Started {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6124,6 +6197,30 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.NoDescriptors = bool(v != 0)
+		case 70:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.ReportsStarts = bool(v != 0)
+		case 71:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.TimeOptions = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -6508,6 +6605,18 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.Portable = bool(v != 0)
+		case 70:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.TimeOptions = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -11374,6 +11483,26 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 70:
+			if wireType != 0 {
+				return wrongWireType("ReportStart", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.ReportStart = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -11976,6 +12105,18 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 				m.Handle |= uint64(varint)
 				iNdEx = next
 			}
+		case 2:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Started = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

@@ -435,7 +435,12 @@ type Options struct {
 	// Object store memory; deprecated in Ray, and refused by the node.
 	ObjectStoreMemory int64 `protobuf:"varint,33,opt,name=object_store_memory,json=objectStoreMemory,proto3" json:"object_store_memory,omitempty"`
 	// Priority among the tasks and actors of the same job, from -9 to 9; default 0. Higher starts first. See Welcome.priorities.
-	Priority      *int32 `protobuf:"zigzag32,34,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
+	Priority *int32 `protobuf:"zigzag32,34,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
+	// How long one attempt of a function may run, in nanoseconds; 0 means no limit. The node then kills the attempt's process. The attempt is
+	// retried like one that has raised an error with the registered name "mobula.TimeLimitExceeded". See Welcome.time_options.
+	TimeLimitNs int64 `protobuf:"varint,35,opt,name=time_limit_ns,json=timeLimitNs,proto3" json:"time_limit_ns,omitempty"`
+	// The pause before a retry that retry_exceptions allows, in nanoseconds; default one second. See Welcome.time_options.
+	RetryDelayNs  *int64 `protobuf:"varint,36,opt,name=retry_delay_ns,json=retryDelayNs,proto3,oneof" json:"retry_delay_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,6 +709,20 @@ func (x *Options) GetObjectStoreMemory() int64 {
 func (x *Options) GetPriority() int32 {
 	if x != nil && x.Priority != nil {
 		return *x.Priority
+	}
+	return 0
+}
+
+func (x *Options) GetTimeLimitNs() int64 {
+	if x != nil {
+		return x.TimeLimitNs
+	}
+	return 0
+}
+
+func (x *Options) GetRetryDelayNs() int64 {
+	if x != nil && x.RetryDelayNs != nil {
+		return *x.RetryDelayNs
 	}
 	return 0
 }
@@ -1204,7 +1223,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\tSoftEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
-	"\x04kind\"\xde\x0f\n" +
+	"\x04kind\"\xc0\x10\n" +
 	"\aOptions\x12\x1e\n" +
 	"\bnum_cpus\x18\x01 \x01(\x03H\x00R\anumCpus\x88\x01\x01\x12\x1e\n" +
 	"\bnum_gpus\x18\x02 \x01(\x03H\x01R\anumGpus\x88\x01\x01\x12\x1b\n" +
@@ -1243,7 +1262,9 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x0eno_task_events\x18\x1f \x01(\bR\fnoTaskEvents\x12)\n" +
 	"\x10tensor_transport\x18  \x01(\bR\x0ftensorTransport\x12.\n" +
 	"\x13object_store_memory\x18! \x01(\x03R\x11objectStoreMemory\x12\x1f\n" +
-	"\bpriority\x18\" \x01(\x11H\bR\bpriority\x88\x01\x01\x1a<\n" +
+	"\bpriority\x18\" \x01(\x11H\bR\bpriority\x88\x01\x01\x12\"\n" +
+	"\rtime_limit_ns\x18# \x01(\x03R\vtimeLimitNs\x12)\n" +
+	"\x0eretry_delay_ns\x18$ \x01(\x03H\tR\fretryDelayNs\x88\x01\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
@@ -1267,7 +1288,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\r_max_restartsB\x13\n" +
 	"\x11_max_task_retriesB\x14\n" +
 	"\x12_max_pending_callsB\v\n" +
-	"\t_priority\"\xc7\x03\n" +
+	"\t_priorityB\x11\n" +
+	"\x0f_retry_delay_ns\"\xc7\x03\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +

@@ -311,6 +311,20 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.RetryDelayNs != nil {
+		i = writeVarint(dAtA, i, uint64(*m.RetryDelayNs))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xa0
+	}
+	if m.TimeLimitNs != 0 {
+		i = writeVarint(dAtA, i, uint64(m.TimeLimitNs))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.Priority != nil {
 		i = writeVarint(dAtA, i, uint64((uint32(*m.Priority)<<1)^uint32((*m.Priority>>31))))
 		i--
@@ -1110,6 +1124,12 @@ func (m *Options) SizeVT() (n int) {
 	}
 	if m.Priority != nil {
 		n += 2 + protohelpers.SizeOfZigzag(uint64(*m.Priority))
+	}
+	if m.TimeLimitNs != 0 {
+		n += 2 + varintSize(uint64(m.TimeLimitNs))
+	}
+	if m.RetryDelayNs != nil {
+		n += 2 + varintSize(uint64(*m.RetryDelayNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2363,6 +2383,29 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
 			m.Priority = &v
+		case 35:
+			if wireType != 0 {
+				goto wrongType
+			}
+			m.TimeLimitNs = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeLimitNs |= int64(varint)
+				iNdEx = next
+			}
+		case 36:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
+				iNdEx = next
+			}
+			m.RetryDelayNs = &v
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

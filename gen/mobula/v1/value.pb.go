@@ -138,6 +138,8 @@ const (
 	ErrorKind_ERROR_KIND_RUNTIME_ENV ErrorKind = 25
 	// The placement group in which the work was to run was removed.
 	ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED ErrorKind = 26
+	// The task ran for longer than its time limit, and its process was killed.
+	ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED ErrorKind = 27
 )
 
 // Enum value maps for ErrorKind.
@@ -170,6 +172,7 @@ var (
 		24: "ERROR_KIND_OUT_OF_MEMORY",
 		25: "ERROR_KIND_RUNTIME_ENV",
 		26: "ERROR_KIND_PLACEMENT_GROUP_REMOVED",
+		27: "ERROR_KIND_TIME_LIMIT_EXCEEDED",
 	}
 	ErrorKind_value = map[string]int32{
 		"ERROR_KIND_UNSPECIFIED":             0,
@@ -199,6 +202,7 @@ var (
 		"ERROR_KIND_OUT_OF_MEMORY":           24,
 		"ERROR_KIND_RUNTIME_ENV":             25,
 		"ERROR_KIND_PLACEMENT_GROUP_REMOVED": 26,
+		"ERROR_KIND_TIME_LIMIT_EXCEEDED":     27,
 	}
 )
 
@@ -922,7 +926,7 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x18VALUE_FORMAT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14VALUE_FORMAT_MSGPACK\x10\x01\x12\x18\n" +
 	"\x14VALUE_FORMAT_PICKLE5\x10\x02\x12\x16\n" +
-	"\x12VALUE_FORMAT_ERROR\x10\x03*\xaa\x06\n" +
+	"\x12VALUE_FORMAT_ERROR\x10\x03*\xce\x06\n" +
 	"\tErrorKind\x12\x1a\n" +
 	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_KIND_TASK_FAILED\x10\x01\x12\x1d\n" +
@@ -951,7 +955,8 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x19ERROR_KIND_SESSION_CLOSED\x10\x17\x12\x1c\n" +
 	"\x18ERROR_KIND_OUT_OF_MEMORY\x10\x18\x12\x1a\n" +
 	"\x16ERROR_KIND_RUNTIME_ENV\x10\x19\x12&\n" +
-	"\"ERROR_KIND_PLACEMENT_GROUP_REMOVED\x10\x1a*\x86\x03\n" +
+	"\"ERROR_KIND_PLACEMENT_GROUP_REMOVED\x10\x1a\x12\"\n" +
+	"\x1eERROR_KIND_TIME_LIMIT_EXCEEDED\x10\x1b*\x86\x03\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_ARGUMENT_FAILED\x10\x01\x12\"\n" +

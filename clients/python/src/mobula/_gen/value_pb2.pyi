@@ -43,6 +43,7 @@ class ErrorKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_KIND_OUT_OF_MEMORY: _ClassVar[ErrorKind]
     ERROR_KIND_RUNTIME_ENV: _ClassVar[ErrorKind]
     ERROR_KIND_PLACEMENT_GROUP_REMOVED: _ClassVar[ErrorKind]
+    ERROR_KIND_TIME_LIMIT_EXCEEDED: _ClassVar[ErrorKind]
 
 class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -95,6 +96,7 @@ ERROR_KIND_SESSION_CLOSED: ErrorKind
 ERROR_KIND_OUT_OF_MEMORY: ErrorKind
 ERROR_KIND_RUNTIME_ENV: ErrorKind
 ERROR_KIND_PLACEMENT_GROUP_REMOVED: ErrorKind
+ERROR_KIND_TIME_LIMIT_EXCEEDED: ErrorKind
 ERROR_REASON_UNSPECIFIED: ErrorReason
 ERROR_REASON_ARGUMENT_FAILED: ErrorReason
 ERROR_REASON_RETRIES_EXHAUSTED: ErrorReason
