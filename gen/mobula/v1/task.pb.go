@@ -760,7 +760,10 @@ type Template struct {
 	Contract string `protobuf:"bytes,13,opt,name=contract,proto3" json:"contract,omitempty"`
 	// Slow Python packages that the code needs, in the order of their import; at most 16. Its workers wait for a zygote that has imported them.
 	// A node may ignore the list.
-	Imports       []string `protobuf:"bytes,14,rep,name=imports,proto3" json:"imports,omitempty"`
+	Imports []string `protobuf:"bytes,14,rep,name=imports,proto3" json:"imports,omitempty"`
+	// For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest differs although the same
+	// method has computed it, the caller is warned. Empty is unknown.
+	CodeDigest    string `protobuf:"bytes,30,opt,name=code_digest,json=codeDigest,proto3" json:"code_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -891,6 +894,13 @@ func (x *Template) GetImports() []string {
 		return x.Imports
 	}
 	return nil
+}
+
+func (x *Template) GetCodeDigest() string {
+	if x != nil {
+		return x.CodeDigest
+	}
+	return ""
 }
 
 // RefArg is an argument that is a ref: the node waits for it and the worker gets its value.
@@ -1289,7 +1299,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x11_max_task_retriesB\x14\n" +
 	"\x12_max_pending_callsB\v\n" +
 	"\t_priorityB\x11\n" +
-	"\x0f_retry_delay_ns\"\xc7\x03\n" +
+	"\x0f_retry_delay_ns\"\xe8\x03\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +
@@ -1310,7 +1320,9 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"executable\x18\f \x01(\tR\n" +
 	"executable\x12\x1a\n" +
 	"\bcontract\x18\r \x01(\tR\bcontract\x12\x18\n" +
-	"\aimports\x18\x0e \x03(\tR\aimports\"a\n" +
+	"\aimports\x18\x0e \x03(\tR\aimports\x12\x1f\n" +
+	"\vcode_digest\x18\x1e \x01(\tR\n" +
+	"codeDigest\"a\n" +
 	"\x06RefArg\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x1e\n" +

@@ -661,6 +661,13 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if len(m.CodeDigest) > 0 {
+		i = writeSpan(dAtA, i, m.CodeDigest)
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf2
+	}
 	if len(m.Imports) > 0 {
 		for iNdEx := len(m.Imports) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Imports[iNdEx])
@@ -1192,6 +1199,10 @@ func (m *Template) SizeVT() (n int) {
 			l = len(s)
 			n += 1 + l + varintSize(uint64(l))
 		}
+	}
+	l = len(m.CodeDigest)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2592,6 +2603,17 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = from
 			m.Imports = append(m.Imports, string(dAtA[iNdEx:postIndex]))
+			iNdEx = postIndex
+		case 30:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyString(&m.CodeDigest, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
