@@ -631,7 +631,7 @@ type FailureGroup struct {
 	Error *ErrorValue `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	// The node on which that task ran, 16 bytes. ReadLog with this node_id, the error's task_id and its pid reads what the task printed.
 	NodeId []byte `protobuf:"bytes,9,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// The first lines of up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
+	// Up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
 	OtherMessages []string `protobuf:"bytes,20,rep,name=other_messages,json=otherMessages,proto3" json:"other_messages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4968,7 +4968,9 @@ type Done struct {
 	// Names of the registered errors in the chain, for retry_exceptions.
 	ErrorNames []string `protobuf:"bytes,6,rep,name=error_names,json=errorNames,proto3" json:"error_names,omitempty"`
 	// Whether the process accepts no new work, and exits after this task.
-	ExitWorker    bool `protobuf:"varint,7,opt,name=exit_worker,json=exitWorker,proto3" json:"exit_worker,omitempty"`
+	ExitWorker bool `protobuf:"varint,7,opt,name=exit_worker,json=exitWorker,proto3" json:"exit_worker,omitempty"`
+	// Nanoseconds from Execute.sent_unix_ns until the task began. Only a worker that records spans sets it.
+	WaitedNs      int64 `protobuf:"varint,30,opt,name=waited_ns,json=waitedNs,proto3" json:"waited_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5050,6 +5052,13 @@ func (x *Done) GetExitWorker() bool {
 		return x.ExitWorker
 	}
 	return false
+}
+
+func (x *Done) GetWaitedNs() int64 {
+	if x != nil {
+		return x.WaitedNs
+	}
+	return 0
 }
 
 // Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
@@ -6068,7 +6077,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"Checkpoint\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"\xc8\x01\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"\xe5\x01\n" +
 	"\x04Done\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x18\n" +
 	"\aresults\x18\x02 \x03(\fR\aresults\x12\x16\n" +
@@ -6079,7 +6088,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\verror_names\x18\x06 \x03(\tR\n" +
 	"errorNames\x12\x1f\n" +
 	"\vexit_worker\x18\a \x01(\bR\n" +
-	"exitWorker\"K\n" +
+	"exitWorker\x12\x1b\n" +
+	"\twaited_ns\x18\x1e \x01(\x03R\bwaitedNs\"K\n" +
 	"\x05Yield\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +

@@ -3362,6 +3362,13 @@ func (m *Done) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WaitedNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.WaitedNs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf0
+	}
 	if m.ExitWorker {
 		i--
 		if m.ExitWorker {
@@ -5480,6 +5487,9 @@ func (m *Done) SizeVT() (n int) {
 	}
 	if m.ExitWorker {
 		n += 2
+	}
+	if m.WaitedNs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.WaitedNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -11768,6 +11778,25 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ExitWorker = bool(v != 0)
+		case 30:
+			if wireType != 0 {
+				return wrongWireType("WaitedNs", wireType)
+			}
+			m.WaitedNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.WaitedNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

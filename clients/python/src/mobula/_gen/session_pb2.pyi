@@ -957,7 +957,7 @@ class Checkpoint(_message.Message):
     def __init__(self, actor_id: _Optional[bytes] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Done(_message.Message):
-    __slots__ = ("handle", "results", "failed", "run_ns", "exit_actor", "error_names", "exit_worker")
+    __slots__ = ("handle", "results", "failed", "run_ns", "exit_actor", "error_names", "exit_worker", "waited_ns")
     HANDLE_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
@@ -965,6 +965,7 @@ class Done(_message.Message):
     EXIT_ACTOR_FIELD_NUMBER: _ClassVar[int]
     ERROR_NAMES_FIELD_NUMBER: _ClassVar[int]
     EXIT_WORKER_FIELD_NUMBER: _ClassVar[int]
+    WAITED_NS_FIELD_NUMBER: _ClassVar[int]
     handle: int
     results: _containers.RepeatedScalarFieldContainer[bytes]
     failed: bool
@@ -972,7 +973,8 @@ class Done(_message.Message):
     exit_actor: bool
     error_names: _containers.RepeatedScalarFieldContainer[str]
     exit_worker: bool
-    def __init__(self, handle: _Optional[int] = ..., results: _Optional[_Iterable[bytes]] = ..., failed: bool = ..., run_ns: _Optional[int] = ..., exit_actor: bool = ..., error_names: _Optional[_Iterable[str]] = ..., exit_worker: bool = ...) -> None: ...
+    waited_ns: int
+    def __init__(self, handle: _Optional[int] = ..., results: _Optional[_Iterable[bytes]] = ..., failed: bool = ..., run_ns: _Optional[int] = ..., exit_actor: bool = ..., error_names: _Optional[_Iterable[str]] = ..., exit_worker: bool = ..., waited_ns: _Optional[int] = ...) -> None: ...
 
 class Yield(_message.Message):
     __slots__ = ("handle", "index", "value")

@@ -724,7 +724,7 @@ export declare type FailureGroup = Message<"mobula.v1.FailureGroup"> & {
   nodeId: Uint8Array;
 
   /**
-   * The first lines of up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
+   * Up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
    *
    * @generated from field: repeated string other_messages = 20;
    */
@@ -801,7 +801,7 @@ export declare type FailureGroupJson = {
   nodeId?: string;
 
   /**
-   * The first lines of up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
+   * Up to three messages that differ from that of `error`. It is empty if all tasks failed with the same message.
    *
    * @generated from field: repeated string other_messages = 20;
    */
