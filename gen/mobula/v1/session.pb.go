@@ -531,6 +531,63 @@ func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18, 0}
 }
 
+// The steps of a drain, as a driver sees them.
+type Notice_Drain int32
+
+const (
+	// The notice is not about a drain.
+	Notice_DRAIN_UNSPECIFIED Notice_Drain = 0
+	// The node is draining. The session keeps working.
+	Notice_DRAIN_BEGUN Notice_Drain = 1
+	// The driver should open a session at another node for its new calls, and then send Query.leave.
+	Notice_DRAIN_MOVE Notice_Drain = 2
+	// Nothing needs this session any more, so the driver should close it.
+	Notice_DRAIN_DONE Notice_Drain = 3
+)
+
+// Enum value maps for Notice_Drain.
+var (
+	Notice_Drain_name = map[int32]string{
+		0: "DRAIN_UNSPECIFIED",
+		1: "DRAIN_BEGUN",
+		2: "DRAIN_MOVE",
+		3: "DRAIN_DONE",
+	}
+	Notice_Drain_value = map[string]int32{
+		"DRAIN_UNSPECIFIED": 0,
+		"DRAIN_BEGUN":       1,
+		"DRAIN_MOVE":        2,
+		"DRAIN_DONE":        3,
+	}
+)
+
+func (x Notice_Drain) Enum() *Notice_Drain {
+	p := new(Notice_Drain)
+	*p = x
+	return p
+}
+
+func (x Notice_Drain) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Notice_Drain) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
+}
+
+func (Notice_Drain) Type() protoreflect.EnumType {
+	return &file_mobula_v1_session_proto_enumTypes[6]
+}
+
+func (x Notice_Drain) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Notice_Drain.Descriptor instead.
+func (Notice_Drain) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18, 1}
+}
+
 // Its lifecycle state.
 type PlacementGroupInfo_State int32
 
@@ -572,11 +629,11 @@ func (x PlacementGroupInfo_State) String() string {
 }
 
 func (PlacementGroupInfo_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
 }
 
 func (PlacementGroupInfo_State) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[6]
+	return &file_mobula_v1_session_proto_enumTypes[7]
 }
 
 func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
@@ -641,11 +698,11 @@ func (x KeyValue_Op) String() string {
 }
 
 func (KeyValue_Op) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[8].Descriptor()
 }
 
 func (KeyValue_Op) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[7]
+	return &file_mobula_v1_session_proto_enumTypes[8]
 }
 
 func (x KeyValue_Op) Number() protoreflect.EnumNumber {
@@ -794,6 +851,13 @@ type Hello struct {
 	TimeOptions bool `protobuf:"varint,71,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Priority of the job, from -9 to 9. The work of a job with a higher priority starts first. See Welcome.priorities.
 	Priority int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Whether the driver opens a new session after it has lost this one. Only such a driver gets Notice.drain and Notice.alias.
+	// Between nodes: whether the job continues the work of an earlier job. A draining node accepts the link of such a job.
+	Reconnects bool `protobuf:"varint,60,opt,name=reconnects,proto3" json:"reconnects,omitempty"`
+	// Whether the driver knows another node, to which it can move during a drain.
+	MayMove bool `protobuf:"varint,61,opt,name=may_move,json=mayMove,proto3" json:"may_move,omitempty"`
+	// For a driver that moves: the id of the draining node, followed by the id of the driver's job there, 32 bytes.
+	Previous []byte `protobuf:"bytes,62,opt,name=previous,proto3" json:"previous,omitempty"`
 	// Whether the client cannot receive descriptors. A portable node then sends none, because macOS would leave them open in the client.
 	NoDescriptors bool `protobuf:"varint,50,opt,name=no_descriptors,json=noDescriptors,proto3" json:"no_descriptors,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1068,6 +1132,27 @@ func (x *Hello) GetPriority() int32 {
 	return 0
 }
 
+func (x *Hello) GetReconnects() bool {
+	if x != nil {
+		return x.Reconnects
+	}
+	return false
+}
+
+func (x *Hello) GetMayMove() bool {
+	if x != nil {
+		return x.MayMove
+	}
+	return false
+}
+
+func (x *Hello) GetPrevious() []byte {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
 func (x *Hello) GetNoDescriptors() bool {
 	if x != nil {
 		return x.NoDescriptors
@@ -1236,6 +1321,8 @@ type Welcome struct {
 	TimeOptions bool `protobuf:"varint,70,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
 	Priorities bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// Whether the node applies Hello.previous and answers Query.adopt.
+	Adopts bool `protobuf:"varint,60,opt,name=adopts,proto3" json:"adopts,omitempty"`
 	// Whether the node uses the portable back end. Its descriptors cannot be opened through /proc, and it answers Query.copy_block.
 	Portable      bool `protobuf:"varint,50,opt,name=portable,proto3" json:"portable,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1408,6 +1495,13 @@ func (x *Welcome) GetTimeOptions() bool {
 func (x *Welcome) GetPriorities() bool {
 	if x != nil {
 		return x.Priorities
+	}
+	return false
+}
+
+func (x *Welcome) GetAdopts() bool {
+	if x != nil {
+		return x.Adopts
 	}
 	return false
 }
@@ -2583,7 +2677,12 @@ type Notice struct {
 	// Who wrote it: a function, an actor class.
 	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	// The text, without the last newline.
-	Lines         []string `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"`
+	Lines []string `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"`
+	// If it is set, the notice is a warning without lines.
+	Drain Notice_Drain `protobuf:"varint,60,opt,name=drain,proto3,enum=mobula.v1.Notice_Drain" json:"drain,omitempty"`
+	// The id of a creation that get_if_exists has answered with an existing actor, followed by that actor's id, 32 bytes. If it is set, the
+	// notice is a warning without lines.
+	Alias         []byte `protobuf:"bytes,61,opt,name=alias,proto3" json:"alias,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2646,6 +2745,20 @@ func (x *Notice) GetLines() []string {
 	return nil
 }
 
+func (x *Notice) GetDrain() Notice_Drain {
+	if x != nil {
+		return x.Drain
+	}
+	return Notice_DRAIN_UNSPECIFIED
+}
+
+func (x *Notice) GetAlias() []byte {
+	if x != nil {
+		return x.Alias
+	}
+	return nil
+}
+
 // Query asks the node something that is answered once.
 type Query struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2668,6 +2781,8 @@ type Query struct {
 	//	*Query_StartPermit
 	//	*Query_OfferCode
 	//	*Query_Reborrow
+	//	*Query_Adopt
+	//	*Query_Leave
 	//	*Query_CopyBlock
 	Kind isQuery_Kind `protobuf_oneof:"kind"`
 	// With copy_block: the bytes to write. If there are none, the block is read.
@@ -2837,6 +2952,24 @@ func (x *Query) GetReborrow() *Reborrow {
 	return nil
 }
 
+func (x *Query) GetAdopt() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Adopt); ok {
+			return x.Adopt
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetLeave() bool {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Leave); ok {
+			return x.Leave
+		}
+	}
+	return false
+}
+
 func (x *Query) GetCopyBlock() *Block {
 	if x != nil {
 		if x, ok := x.Kind.(*Query_CopyBlock); ok {
@@ -2922,6 +3055,17 @@ type Query_Reborrow struct {
 	Reborrow *Reborrow `protobuf:"bytes,30,opt,name=reborrow,proto3,oneof"`
 }
 
+type Query_Adopt struct {
+	// From a driver: a hold on an object of its earlier session, 20 bytes. The driver may use the id without waiting for the reply.
+	// Between nodes, the id of the earlier job follows.
+	Adopt []byte `protobuf:"bytes,60,opt,name=adopt,proto3,oneof"`
+}
+
+type Query_Leave struct {
+	// From a driver that has moved: this session submits nothing more.
+	Leave bool `protobuf:"varint,61,opt,name=leave,proto3,oneof"`
+}
+
 type Query_CopyBlock struct {
 	// Reads or writes at most 512 KiB of a segment, for a client without descriptors. See Welcome.portable.
 	CopyBlock *Block `protobuf:"bytes,50,opt,name=copy_block,json=copyBlock,proto3,oneof"`
@@ -2952,6 +3096,10 @@ func (*Query_StartPermit) isQuery_Kind() {}
 func (*Query_OfferCode) isQuery_Kind() {}
 
 func (*Query_Reborrow) isQuery_Kind() {}
+
+func (*Query_Adopt) isQuery_Kind() {}
+
+func (*Query_Leave) isQuery_Kind() {}
 
 func (*Query_CopyBlock) isQuery_Kind() {}
 
@@ -5662,7 +5810,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x96\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xed\n" +
 	"\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
@@ -5704,7 +5852,12 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12%\n" +
 	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12!\n" +
 	"\ftime_options\x18G \x01(\bR\vtimeOptions\x12\x1a\n" +
-	"\bpriority\x18* \x01(\x11R\bpriority\x12%\n" +
+	"\bpriority\x18* \x01(\x11R\bpriority\x12\x1e\n" +
+	"\n" +
+	"reconnects\x18< \x01(\bR\n" +
+	"reconnects\x12\x19\n" +
+	"\bmay_move\x18= \x01(\bR\amayMove\x12\x1a\n" +
+	"\bprevious\x18> \x01(\fR\bprevious\x12%\n" +
 	"\x0eno_descriptors\x182 \x01(\bR\rnoDescriptors\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -5721,7 +5874,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\x9e\x05\n" +
+	"storeBytes\"\xb6\x05\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5747,7 +5900,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\ftime_options\x18F \x01(\bR\vtimeOptions\x12\x1e\n" +
 	"\n" +
 	"priorities\x18\x13 \x01(\bR\n" +
-	"priorities\x12\x1a\n" +
+	"priorities\x12\x16\n" +
+	"\x06adopts\x18< \x01(\bR\x06adopts\x12\x1a\n" +
 	"\bportable\x182 \x01(\bR\bportable\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
@@ -5856,17 +6010,26 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tobject_id\x18\x03 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x04R\x04size\x12 \n" +
-	"\voverflowing\x18\x06 \x01(\bR\voverflowing\"\xc6\x01\n" +
+	"\voverflowing\x18\x06 \x01(\bR\voverflowing\"\xdc\x02\n" +
 	"\x06Notice\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.mobula.v1.Notice.KindR\x04kind\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x16\n" +
 	"\x06source\x18\x03 \x01(\tR\x06source\x12\x14\n" +
-	"\x05lines\x18\x04 \x03(\tR\x05lines\"P\n" +
+	"\x05lines\x18\x04 \x03(\tR\x05lines\x12-\n" +
+	"\x05drain\x18< \x01(\x0e2\x17.mobula.v1.Notice.DrainR\x05drain\x12\x14\n" +
+	"\x05alias\x18= \x01(\fR\x05alias\"P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +
 	"\vKIND_STDERR\x10\x02\x12\x10\n" +
-	"\fKIND_WARNING\x10\x03\"\xaf\a\n" +
+	"\fKIND_WARNING\x10\x03\"O\n" +
+	"\x05Drain\x12\x15\n" +
+	"\x11DRAIN_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vDRAIN_BEGUN\x10\x01\x12\x0e\n" +
+	"\n" +
+	"DRAIN_MOVE\x10\x02\x12\x0e\n" +
+	"\n" +
+	"DRAIN_DONE\x10\x03\"\xdf\a\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -5883,7 +6046,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fstart_permit\x18\f \x01(\v2\x16.mobula.v1.StartPermitH\x00R\vstartPermit\x125\n" +
 	"\n" +
 	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x121\n" +
-	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrow\x121\n" +
+	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrow\x12\x16\n" +
+	"\x05adopt\x18< \x01(\fH\x00R\x05adopt\x12\x16\n" +
+	"\x05leave\x18= \x01(\bH\x00R\x05leave\x121\n" +
 	"\n" +
 	"copy_block\x182 \x01(\v2\x10.mobula.v1.BlockH\x00R\tcopyBlock\x12\x1d\n" +
 	"\n" +
@@ -6197,7 +6362,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_session_proto_rawDescData
 }
 
-var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
@@ -6206,140 +6371,142 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(PlacementGroupStrategy)(0),   // 3: mobula.v1.PlacementGroupStrategy
 	(Location_Op)(0),              // 4: mobula.v1.Location.Op
 	(Notice_Kind)(0),              // 5: mobula.v1.Notice.Kind
-	(PlacementGroupInfo_State)(0), // 6: mobula.v1.PlacementGroupInfo.State
-	(KeyValue_Op)(0),              // 7: mobula.v1.KeyValue.Op
-	(*FunctionInfo)(nil),          // 8: mobula.v1.FunctionInfo
-	(*Hello)(nil),                 // 9: mobula.v1.Hello
-	(*Limits)(nil),                // 10: mobula.v1.Limits
-	(*Welcome)(nil),               // 11: mobula.v1.Welcome
-	(*Refused)(nil),               // 12: mobula.v1.Refused
-	(*Goodbye)(nil),               // 13: mobula.v1.Goodbye
-	(*CallSite)(nil),              // 14: mobula.v1.CallSite
-	(*Submit)(nil),                // 15: mobula.v1.Submit
-	(*Put)(nil),                   // 16: mobula.v1.Put
-	(*Hold)(nil),                  // 17: mobula.v1.Hold
-	(*Release)(nil),               // 18: mobula.v1.Release
-	(*Get)(nil),                   // 19: mobula.v1.Get
-	(*Cancel)(nil),                // 20: mobula.v1.Cancel
-	(*KillActor)(nil),             // 21: mobula.v1.KillActor
-	(*Credit)(nil),                // 22: mobula.v1.Credit
-	(*Vacancy)(nil),               // 23: mobula.v1.Vacancy
-	(*Location)(nil),              // 24: mobula.v1.Location
-	(*Result)(nil),                // 25: mobula.v1.Result
-	(*Notice)(nil),                // 26: mobula.v1.Notice
-	(*Query)(nil),                 // 27: mobula.v1.Query
-	(*Reborrow)(nil),              // 28: mobula.v1.Reborrow
-	(*ServedModule)(nil),          // 29: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 30: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 31: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 32: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 33: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 34: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 35: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 36: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 37: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 38: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 39: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 40: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 41: mobula.v1.ResourcesQuery
-	(*StartPermit)(nil),           // 42: mobula.v1.StartPermit
-	(*ExplainTask)(nil),           // 43: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 44: mobula.v1.Reply
-	(*ActorFound)(nil),            // 45: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 46: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 47: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 48: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 49: mobula.v1.Grant
-	(*Freed)(nil),                 // 50: mobula.v1.Freed
-	(*Unpin)(nil),                 // 51: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 52: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 53: mobula.v1.Collect
-	(*Execute)(nil),               // 54: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 55: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 56: mobula.v1.Done
-	(*Yield)(nil),                 // 57: mobula.v1.Yield
-	(*Consumed)(nil),              // 58: mobula.v1.Consumed
-	(*Blocked)(nil),               // 59: mobula.v1.Blocked
-	(*Awaited)(nil),               // 60: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 61: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 62: mobula.v1.Revoke
-	(*Revoked)(nil),               // 63: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 64: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 65: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 66: mobula.v1.Exit
-	nil,                           // 67: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 68: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 69: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 70: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 71: mobula.v1.Reply.TotalEntry
-	nil,                           // 72: mobula.v1.Reply.AvailableEntry
-	nil,                           // 73: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 74: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 75: mobula.v1.Language
-	(*ErrorValue)(nil),            // 76: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 77: mobula.v1.RefArg
-	(*Block)(nil),                 // 78: mobula.v1.Block
-	(*Template)(nil),              // 79: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 80: mobula.v1.ResolvedArg
+	(Notice_Drain)(0),             // 6: mobula.v1.Notice.Drain
+	(PlacementGroupInfo_State)(0), // 7: mobula.v1.PlacementGroupInfo.State
+	(KeyValue_Op)(0),              // 8: mobula.v1.KeyValue.Op
+	(*FunctionInfo)(nil),          // 9: mobula.v1.FunctionInfo
+	(*Hello)(nil),                 // 10: mobula.v1.Hello
+	(*Limits)(nil),                // 11: mobula.v1.Limits
+	(*Welcome)(nil),               // 12: mobula.v1.Welcome
+	(*Refused)(nil),               // 13: mobula.v1.Refused
+	(*Goodbye)(nil),               // 14: mobula.v1.Goodbye
+	(*CallSite)(nil),              // 15: mobula.v1.CallSite
+	(*Submit)(nil),                // 16: mobula.v1.Submit
+	(*Put)(nil),                   // 17: mobula.v1.Put
+	(*Hold)(nil),                  // 18: mobula.v1.Hold
+	(*Release)(nil),               // 19: mobula.v1.Release
+	(*Get)(nil),                   // 20: mobula.v1.Get
+	(*Cancel)(nil),                // 21: mobula.v1.Cancel
+	(*KillActor)(nil),             // 22: mobula.v1.KillActor
+	(*Credit)(nil),                // 23: mobula.v1.Credit
+	(*Vacancy)(nil),               // 24: mobula.v1.Vacancy
+	(*Location)(nil),              // 25: mobula.v1.Location
+	(*Result)(nil),                // 26: mobula.v1.Result
+	(*Notice)(nil),                // 27: mobula.v1.Notice
+	(*Query)(nil),                 // 28: mobula.v1.Query
+	(*Reborrow)(nil),              // 29: mobula.v1.Reborrow
+	(*ServedModule)(nil),          // 30: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 31: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 32: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 33: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 34: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 35: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 36: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 37: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 38: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 39: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 40: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 41: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 42: mobula.v1.ResourcesQuery
+	(*StartPermit)(nil),           // 43: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 44: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 45: mobula.v1.Reply
+	(*ActorFound)(nil),            // 46: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 47: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 48: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 49: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 50: mobula.v1.Grant
+	(*Freed)(nil),                 // 51: mobula.v1.Freed
+	(*Unpin)(nil),                 // 52: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 53: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 54: mobula.v1.Collect
+	(*Execute)(nil),               // 55: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 56: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 57: mobula.v1.Done
+	(*Yield)(nil),                 // 58: mobula.v1.Yield
+	(*Consumed)(nil),              // 59: mobula.v1.Consumed
+	(*Blocked)(nil),               // 60: mobula.v1.Blocked
+	(*Awaited)(nil),               // 61: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 62: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 63: mobula.v1.Revoke
+	(*Revoked)(nil),               // 64: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 65: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 66: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 67: mobula.v1.Exit
+	nil,                           // 68: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 69: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 70: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 71: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 72: mobula.v1.Reply.TotalEntry
+	nil,                           // 73: mobula.v1.Reply.AvailableEntry
+	nil,                           // 74: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 75: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 76: mobula.v1.Language
+	(*ErrorValue)(nil),            // 77: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 78: mobula.v1.RefArg
+	(*Block)(nil),                 // 79: mobula.v1.Block
+	(*Template)(nil),              // 80: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 81: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	75, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
-	8,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	67, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
-	10, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	76, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	76, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	77, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	76, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	9,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
+	68, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	11, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
+	77, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	77, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	78, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	2,  // 8: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	76, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	77, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	4,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	5,  // 11: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	39, // 12: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	40, // 13: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	41, // 14: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	43, // 15: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	31, // 16: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	32, // 17: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	34, // 18: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	35, // 19: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	37, // 20: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	29, // 21: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	42, // 22: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	30, // 23: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	28, // 24: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	78, // 25: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
-	33, // 26: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 27: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	68, // 28: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	69, // 29: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	70, // 30: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	3,  // 31: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	6,  // 32: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	33, // 33: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	7,  // 34: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	76, // 35: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	45, // 36: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	46, // 37: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	71, // 38: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	72, // 39: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	36, // 40: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	38, // 41: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	73, // 42: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	79, // 43: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	76, // 44: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	78, // 45: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	80, // 46: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	74, // 47: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	80, // 48: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	60, // 49: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	60, // 50: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	76, // 51: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	6,  // 12: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
+	40, // 13: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	41, // 14: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	42, // 15: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	44, // 16: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	32, // 17: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	33, // 18: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	35, // 19: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	36, // 20: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	38, // 21: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	30, // 22: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	43, // 23: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	31, // 24: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	29, // 25: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	79, // 26: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	34, // 27: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	3,  // 28: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	69, // 29: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	70, // 30: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	71, // 31: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	3,  // 32: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	7,  // 33: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	34, // 34: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	8,  // 35: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	77, // 36: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	46, // 37: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	47, // 38: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	72, // 39: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	73, // 40: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	37, // 41: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	39, // 42: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	74, // 43: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	80, // 44: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	77, // 45: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	79, // 46: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	81, // 47: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	75, // 48: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	81, // 49: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	61, // 50: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	61, // 51: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	77, // 52: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -6363,6 +6530,8 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_StartPermit)(nil),
 		(*Query_OfferCode)(nil),
 		(*Query_Reborrow)(nil),
+		(*Query_Adopt)(nil),
+		(*Query_Leave)(nil),
 		(*Query_CopyBlock)(nil),
 	}
 	type x struct{}
@@ -6370,7 +6539,7 @@ func file_mobula_v1_session_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   0,

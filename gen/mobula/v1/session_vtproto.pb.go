@@ -101,6 +101,37 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xb0
 	}
+	if len(m.Previous) > 0 {
+		i = writeSpan(dAtA, i, m.Previous)
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xf2
+	}
+	if m.MayMove {
+		i--
+		if m.MayMove {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe8
+	}
+	if m.Reconnects {
+		i--
+		if m.Reconnects {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.NoDescriptors {
 		i--
 		if m.NoDescriptors {
@@ -477,6 +508,18 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x4
 		i--
 		dAtA[i] = 0xb0
+	}
+	if m.Adopts {
+		i--
+		if m.Adopts {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe0
 	}
 	if m.Portable {
 		i--
@@ -1492,6 +1535,20 @@ func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if len(m.Alias) > 0 {
+		i = writeSpan(dAtA, i, m.Alias)
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xea
+	}
+	if m.Drain != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Drain))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe0
+	}
 	if len(m.Lines) > 0 {
 		for iNdEx := len(m.Lines) - 1; iNdEx >= 0; iNdEx-- {
 			i = writeSpan(dAtA, i, m.Lines[iNdEx])
@@ -1879,6 +1936,37 @@ func (m *Query_CopyBlock) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x92
 	}
+	return len(dAtA) - i, nil
+}
+func (m *Query_Adopt) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *Query_Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	i = writeSpan(dAtA, i, m.Adopt)
+	i--
+	dAtA[i] = 0x3
+	i--
+	dAtA[i] = 0xe2
+	return len(dAtA) - i, nil
+}
+func (m *Query_Leave) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *Query_Leave) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	i--
+	if m.Leave {
+		dAtA[i] = 1
+	} else {
+		dAtA[i] = 0
+	}
+	i--
+	dAtA[i] = 0x3
+	i--
+	dAtA[i] = 0xe8
 	return len(dAtA) - i, nil
 }
 func (m *Reborrow) MarshalVT() (dAtA []byte, err error) {
@@ -3988,6 +4076,16 @@ func (m *Hello) SizeVT() (n int) {
 	if m.NoDescriptors {
 		n += 3
 	}
+	if m.Reconnects {
+		n += 3
+	}
+	if m.MayMove {
+		n += 3
+	}
+	l = len(m.Previous)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
 	if m.ReportsStarts {
 		n += 3
 	}
@@ -4108,6 +4206,9 @@ func (m *Welcome) SizeVT() (n int) {
 		n += 3
 	}
 	if m.Portable {
+		n += 3
+	}
+	if m.Adopts {
 		n += 3
 	}
 	if m.TimeOptions {
@@ -4522,6 +4623,13 @@ func (m *Notice) SizeVT() (n int) {
 			n += 1 + l + varintSize(uint64(l))
 		}
 	}
+	if m.Drain != 0 {
+		n += 2 + varintSize(uint64(m.Drain))
+	}
+	l = len(m.Alias)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4740,6 +4848,25 @@ func (m *Query_CopyBlock) SizeVT() (n int) {
 	} else {
 		n += 3
 	}
+	return n
+}
+func (m *Query_Adopt) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Adopt)
+	n += 2 + l + varintSize(uint64(l))
+	return n
+}
+func (m *Query_Leave) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	n += 3
 	return n
 }
 func (m *Reborrow) SizeVT() (n int) {
@@ -6207,6 +6334,41 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.NoDescriptors = bool(v != 0)
+		case 60:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Reconnects = bool(v != 0)
+		case 61:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.MayMove = bool(v != 0)
+		case 62:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyBytes(&m.Previous, dAtA, iNdEx, postIndex)
+			iNdEx = postIndex
 		case 70:
 			if wireType != 0 {
 				goto wrongType
@@ -6615,6 +6777,18 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				iNdEx = next
 			}
 			m.Portable = bool(v != 0)
+		case 60:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Adopts = bool(v != 0)
 		case 70:
 			if wireType != 0 {
 				goto wrongType
@@ -8392,6 +8566,28 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			iNdEx = from
 			m.Lines = append(m.Lines, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 60:
+			if wireType != 0 {
+				goto wrongType
+			}
+			m.Drain = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Drain |= Notice_Drain(varint)
+				iNdEx = next
+			}
+		case 61:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			copyBytes(&m.Alias, dAtA, iNdEx, postIndex)
+			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -8735,6 +8931,32 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = from
 			copyBytes(&m.BlockData, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
+		case 60:
+			if wireType != 2 {
+				goto wrongType
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			v := make([]byte, postIndex-iNdEx)
+			copy(v, dAtA[iNdEx:postIndex])
+			m.Kind = &Query_Adopt{Adopt: v}
+			iNdEx = postIndex
+		case 61:
+			if wireType != 0 {
+				goto wrongType
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			b := bool(v != 0)
+			m.Kind = &Query_Leave{Leave: b}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

@@ -138,7 +138,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids", "uses_permits", "reports_starts", "time_options", "priority", "no_descriptors")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids", "uses_permits", "reports_starts", "time_options", "priority", "reconnects", "may_move", "previous", "no_descriptors")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -180,6 +180,9 @@ class Hello(_message.Message):
     REPORTS_STARTS_FIELD_NUMBER: _ClassVar[int]
     TIME_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    RECONNECTS_FIELD_NUMBER: _ClassVar[int]
+    MAY_MOVE_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
     NO_DESCRIPTORS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
@@ -215,8 +218,11 @@ class Hello(_message.Message):
     reports_starts: bool
     time_options: bool
     priority: int
+    reconnects: bool
+    may_move: bool
+    previous: bytes
     no_descriptors: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., no_descriptors: bool = ...) -> None: ...
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -241,7 +247,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "time_options", "priorities", "portable")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "time_options", "priorities", "adopts", "portable")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -262,6 +268,7 @@ class Welcome(_message.Message):
     SUBMIT_NAMES_FIELD_NUMBER: _ClassVar[int]
     TIME_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     PRIORITIES_FIELD_NUMBER: _ClassVar[int]
+    ADOPTS_FIELD_NUMBER: _ClassVar[int]
     PORTABLE_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
@@ -283,8 +290,9 @@ class Welcome(_message.Message):
     submit_names: bool
     time_options: bool
     priorities: bool
+    adopts: bool
     portable: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., time_options: bool = ..., priorities: bool = ..., portable: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., time_options: bool = ..., priorities: bool = ..., adopts: bool = ..., portable: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -501,7 +509,7 @@ class Result(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Notice(_message.Message):
-    __slots__ = ("kind", "pid", "source", "lines")
+    __slots__ = ("kind", "pid", "source", "lines", "drain", "alias")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         KIND_UNSPECIFIED: _ClassVar[Notice.Kind]
@@ -512,18 +520,32 @@ class Notice(_message.Message):
     KIND_STDOUT: Notice.Kind
     KIND_STDERR: Notice.Kind
     KIND_WARNING: Notice.Kind
+    class Drain(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        DRAIN_UNSPECIFIED: _ClassVar[Notice.Drain]
+        DRAIN_BEGUN: _ClassVar[Notice.Drain]
+        DRAIN_MOVE: _ClassVar[Notice.Drain]
+        DRAIN_DONE: _ClassVar[Notice.Drain]
+    DRAIN_UNSPECIFIED: Notice.Drain
+    DRAIN_BEGUN: Notice.Drain
+    DRAIN_MOVE: Notice.Drain
+    DRAIN_DONE: Notice.Drain
     KIND_FIELD_NUMBER: _ClassVar[int]
     PID_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     LINES_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_FIELD_NUMBER: _ClassVar[int]
+    ALIAS_FIELD_NUMBER: _ClassVar[int]
     kind: Notice.Kind
     pid: int
     source: str
     lines: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ...) -> None: ...
+    drain: Notice.Drain
+    alias: bytes
+    def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "copy_block", "block_data")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "adopt", "leave", "copy_block", "block_data")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -538,6 +560,8 @@ class Query(_message.Message):
     START_PERMIT_FIELD_NUMBER: _ClassVar[int]
     OFFER_CODE_FIELD_NUMBER: _ClassVar[int]
     REBORROW_FIELD_NUMBER: _ClassVar[int]
+    ADOPT_FIELD_NUMBER: _ClassVar[int]
+    LEAVE_FIELD_NUMBER: _ClassVar[int]
     COPY_BLOCK_FIELD_NUMBER: _ClassVar[int]
     BLOCK_DATA_FIELD_NUMBER: _ClassVar[int]
     id: int
@@ -554,9 +578,11 @@ class Query(_message.Message):
     start_permit: StartPermit
     offer_code: OfferCode
     reborrow: Reborrow
+    adopt: bytes
+    leave: bool
     copy_block: _value_pb2.Block
     block_data: bytes
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
 
 class Reborrow(_message.Message):
     __slots__ = ("object_ids", "path")
