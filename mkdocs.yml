@@ -125,6 +125,7 @@ nav:
       - ray-start.md
       - vllm.md
       - jobs.md
+      - long-jobs.md
       - sharing.md
       - remote-drivers.md
       - dashboard.md
