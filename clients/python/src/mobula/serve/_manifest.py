@@ -20,8 +20,8 @@ from typing import Any
 from mobula._annotations import read_signature, read_type_hints
 from mobula._options import unsupported
 from mobula._runtime_env.fields import FIELDS
+from mobula._runtime_env.sources import digest_sources
 from mobula.serve._deployment import Application, Options, check_name, flatten, named_deployments
-from mobula.serve._sources import digest_sources
 from mobula.serve._specs import DeploymentSpec
 from mobula.serve._substitute import substitute
 from mobula.serve.config import HTTPOptions, LoggingConfig, check_numbers, check_route, parse

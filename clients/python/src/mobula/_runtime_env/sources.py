@@ -1,4 +1,4 @@
-"""Finds the source files of an imported application, so that a deployment of changed code replaces its replicas."""
+"""Finds the source files of the running program, so that Serve and Data notice changed code."""
 
 from __future__ import annotations
 
@@ -11,7 +11,12 @@ import warnings
 from collections.abc import Iterator
 from pathlib import Path
 
-import mobula
+_INSTALLED = (sysconfig.get_path("stdlib") + os.sep, os.path.dirname(os.path.dirname(__file__)) + os.sep)
+
+
+def is_own(path: str) -> bool:
+    """Reports whether a file belongs to the program, and not to Python, Mobula or an installed package."""
+    return not (path.startswith(_INSTALLED) or {"site-packages", "dist-packages"} & set(path.split(os.sep)))
 
 
 def digest_sources(package: str) -> dict[str, str]:
@@ -20,11 +25,6 @@ def digest_sources(package: str) -> dict[str, str]:
     These are the loaded modules that belong to ``package`` or are not installed. Their import statements are followed too, because a module that
     only a constructor or a method imports is not loaded yet.
     """
-    installed = (sysconfig.get_path("stdlib") + os.sep, os.path.dirname(mobula.__file__) + os.sep)
-
-    def is_own(path: str) -> bool:
-        return not (path.startswith(installed) or {"site-packages", "dist-packages"} & set(path.split(os.sep)))
-
     pending = []
     for name, module in list(sys.modules.items()):
         path = getattr(module, "__dict__", {}).get("__file__")
@@ -46,7 +46,7 @@ def _imported_files(file: Path, source: bytes, roots: list[Path]) -> Iterator[Pa
     try:
         with warnings.catch_warnings(action="ignore"):
             tree = ast.parse(source)
-    except (SyntaxError, ValueError, RecursionError):  # The replica reports this if it imports the file.
+    except (SyntaxError, ValueError, RecursionError):  # The process that imports the file reports this.
         return
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
