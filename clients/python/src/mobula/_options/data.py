@@ -63,6 +63,7 @@ _FILENAMES = Tested("test_a_provider_names_every_file")
 _STREAMS = Tested("test_custom_formats_take_the_arguments_of_streams")
 _SEEDS = Tested("test_a_seed_config_gives_each_run_its_own_order")
 _PARQUET_SCHEMA = Tested("test_write_parquet_gives_all_files_the_schema")
+_CHECKPOINTS = Tested("test_a_checkpoint_that_is_kept_skips_the_whole_write")
 _OWN_NODE = Tested("test_local_paths_and_undistributed_hooks_use_the_node_of_the_program")
 
 TABLE = Table(
@@ -73,12 +74,17 @@ TABLE = Table(
         "DataContext": {
             "target_max_block_size enable_auto_log_stats": _CONTEXT,
             "execution_options": _WORKERS,
+            "checkpoint_config": _CHECKPOINTS,
             "max_errored_blocks": Tested("test_as_many_failed_tasks_as_allowed_are_left_out"),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
             " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),
             " ".join(_settings.ENGINE_HINTS): Hint("It only tunes how Ray's engine stores, moves and schedules blocks."),
             " ".join(_settings.FIXED_SETTINGS["DataContext"]): Refused("setattr(DataContext(), '$option', 'on')"),
             " ".join(_settings.UNREAD_HINTS): Hint("Ray does not read it either."),
+        },
+        "CheckpointConfig": {
+            "id_column checkpoint_path delete_checkpoint_on_success override_filesystem": _CHECKPOINTS,
+            "checkpoint_version": Tested("test_a_new_version_accepts_a_change_and_keeps_the_rows"),
         },
         "AutoscalingConfig": {" ".join(_settings.AutoscalingConfig.__match_args__): Hint("It only chooses when a pool of actors is resized.")},
         "ExecutionOptions": {

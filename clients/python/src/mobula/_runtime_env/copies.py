@@ -83,6 +83,12 @@ def store_of(node_directory: str) -> str:
     return os.path.realpath(os.path.join(node_directory, "runtime"))
 
 
+def temporary_root(path: str) -> str | None:
+    """Returns the snapshot, the submission's directory or the scratch directory that contains a path, if any."""
+    found = re.match(r".*/runtime/((\.scratch|\.submissions)/[^/]+|[0-9a-f]{32})(?=/|$)", path)
+    return found[0] if found else None
+
+
 def warn_if_temporary(path: str) -> None:
     """Logs a warning if a library is about to store results in a snapshot, a submission's directory or a scratch directory."""
     if _TEMPORARY.search(path):

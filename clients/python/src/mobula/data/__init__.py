@@ -1,10 +1,10 @@
 """Datasets: tables of any size, streamed through tasks and actors within a memory budget.
 
-`Dataset` builds plans. Internally, ``_engine`` runs the plans, ``_io`` reads and writes files, and ``_blocks`` transforms Arrow tables within one
-process.
+`Dataset` builds plans. Internally, ``_engine`` runs the plans, ``_io`` reads and writes files, ``_resume`` runs writes with a checkpoint,
+and ``_blocks`` transforms Arrow tables within one process.
 """
 
-from mobula.data import aggregate, datasource, expressions, preprocessors
+from mobula.data import aggregate, checkpoint, datasource, expressions, preprocessors
 from mobula.data._blocks.schema import Schema
 from mobula.data._dataset import Dataset, MaterializedDataset
 from mobula.data._engine.compute import ActorPoolStrategy, TaskPoolStrategy
@@ -75,6 +75,7 @@ __all__ = [
     "Schema",
     "TaskPoolStrategy",
     "aggregate",
+    "checkpoint",
     "datasource",
     "expressions",
     "from_arrow",

@@ -20,7 +20,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._dataset import Dataset
 from mobula.data._engine.compute import Compute, ComputeOptions
 from mobula.data._engine.parts import Work
-from mobula.data._engine.source import Read, Source
+from mobula.data._engine.source import Definition, Read, Source
 from mobula.data._engine.task import Step
 from mobula.data._io import binary, text
 from mobula.data._io.csv import CsvFormat
@@ -193,6 +193,12 @@ class _OwnSource(Source):
         offered, taken = {"per_task_row_limit": None, "data_context": DataContext.get_current().copy()}, read_signature(datasource.get_read_tasks)
         self._keywords = {name: value for name, value in offered.items() if name in taken.parameters}
 
+    def definition(self) -> Definition | None:
+        if self._files is None:
+            return None
+        state = {name: value for name, value in vars(self._datasource).items() if value is not self._files}
+        return Definition(self._files, (type(self._datasource), state))
+
     def paths(self) -> list[str]:
         if self._files is not None:
             return [file.path for file in self._files.found]
@@ -236,6 +242,9 @@ class _Range(Source):
         step = max(1, block_bytes // row_bytes)
         bounds = tables.even_bounds(self._count, max(tasks, min(self._PIECES_MAX, math.ceil(self._count / step))))
         return [(Work(partial(self._blocks, a, b, step), b - a), (b - a) * row_bytes) for a, b in pairwise(bounds) if b > a]
+
+    def definition(self) -> Definition:
+        return Definition(None, (self._count, self._column, self._shape))
 
     def rows(self) -> int:
         return self._count

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
 from typing import Any, TypeAlias
 
 import mobula
@@ -53,17 +53,22 @@ class Results(Iteration):
         self._stats: RunStats | None = None
         self._schema: Schema | None = None
 
-    def _run(self, plan: Node) -> Generator[Part, None, None]:
+    @contextmanager
+    def _running(self, plan: Node) -> Iterator[Run]:
         run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
         with run.status, closing(run):
             try:
-                for part in plan.parts(run):
-                    run.erase_progress()
-                    yield part
+                yield run
             except RayTaskError as error:
                 raise error.with_traceback(None) from None  # its text has the program's lines; the engine's would bury them
+
+    def _run(self, plan: Node) -> Generator[Part, None, None]:
+        with self._running(plan) as run:
+            for part in plan.parts(run):
+                run.erase_progress()
+                yield part
 
     def _parts(self) -> Generator[Part, None, None]:
         return self._run(self._plan)

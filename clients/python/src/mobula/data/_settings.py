@@ -121,7 +121,6 @@ FIXED_SETTINGS: Mapping[str, Mapping[str, tuple[object, ...]]] = {
         "actor_init_retry_on_errors": (False,),
         "actor_task_retry_on_errors": (False,),
         "arrow_fixed_shape_tensor_format": (),
-        "checkpoint_config": (None,),
         "custom_execution_callback_classes": (),
         "delta_config": (),
         "enable_arrow_backed_pandas_conversion": (False,),

@@ -11,6 +11,7 @@ from typing import ClassVar
 
 from mobula._options import refuse_attributes
 from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy, takes_settings
+from mobula.data.checkpoint import CheckpointConfig
 
 __all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOptions", "ExecutionResources"]
 
@@ -90,6 +91,7 @@ class DataContext(Settings):
         max_errored_blocks: how many tasks of a run may raise an exception. Their rows are dropped. -1 means no limit.
         enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
         enable_progress_bars: whether a run that takes more than a second shows its progress, if standard error is a terminal.
+        checkpoint_config: lets a write that runs again skip the rows that it has written. A dict of its arguments is accepted too.
     """
 
     target_max_block_size: int | None = 16 << 20
@@ -97,9 +99,17 @@ class DataContext(Settings):
     enable_auto_log_stats: bool = False
     execution_options: ExecutionOptions = field(default_factory=ExecutionOptions)
     enable_progress_bars: bool = True
+    checkpoint_config: CheckpointConfig | None = None
 
     _OWNER = "DataContext"
     _current: ClassVar[DataContext | None] = None
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name == "checkpoint_config":
+            value = CheckpointConfig(**value) if isinstance(value, dict) else value
+            if not isinstance(value, CheckpointConfig | None):
+                raise TypeError(f"checkpoint_config must be a mobula.data.checkpoint.CheckpointConfig, a dict or None, not {value!r}")
+        super().__setattr__(name, value)
 
     @staticmethod
     def get_current() -> DataContext:

@@ -14,6 +14,7 @@ _library.declare(
         "collate_fn dataset grouped_data iterator read_api _internal.compute _internal.random_config _internal.savemode": "mobula.data",
         "aggregate _internal.aggregate": "mobula.data.aggregate",
         "block": "mobula.data.datasource DataBatch=mobula.data.datasource:Batch AggType=mobula.data.aggregate:State U=mobula.data.aggregate:Result",
+        "checkpoint checkpoint.interfaces": "mobula.data.checkpoint",
         "context": "mobula.data.context DatasetContext=mobula.data:DataContext",
         "datasource datasource.datasink datasource.datasource datasource.partitioning": "mobula.data.datasource mobula.data",
         "datasource.file_based_datasource datasource.file_datasink": "mobula.data",

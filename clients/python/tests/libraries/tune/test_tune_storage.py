@@ -2,9 +2,6 @@
 
 import os
 import pickle
-import shutil
-import socket
-import subprocess
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +9,7 @@ from typing import NamedTuple
 import pyarrow.fs
 import pytest
 from support.eventually import eventually
+from support.s3 import SECRET, USER, s3_server
 from tuning import Counting, counting, run
 
 import mobula
@@ -21,8 +19,6 @@ from mobula.tune.schedulers import PopulationBasedTraining
 from mobula.tune.search.optuna import OptunaSearch
 
 pytestmark = pytest.mark.usefixtures("node")
-
-USER, SECRET = "tester", "secret-of-the-test"
 
 
 @pytest.fixture(scope="module")
@@ -37,27 +33,8 @@ def node(binary):
 
 @pytest.fixture(scope="module")
 def s3_endpoint(tmp_path_factory):
-    program = os.environ.get("MOBULA_MINIO") or shutil.which("minio")
-    if not program:
-        pytest.skip("there is no S3 server: install conda-forge's minio-server, and put minio on PATH or name it in MOBULA_MINIO")
-    directory = tmp_path_factory.mktemp("minio")
-    # MinIO does not take port 0. While this socket is bound, the system gives its port to no other program. It does not listen, so MinIO can.
-    reserved = socket.socket()
-    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reserved.bind(("127.0.0.1", 0))
-    address = f"127.0.0.1:{reserved.getsockname()[1]}"
-    settings = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
-    environment = {"HOME": str(directory), "MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET, **settings}
-    with open(directory / "log", "w") as log:
-        server = subprocess.Popen([program, "server", "--address", address, directory / "data"], env=environment, stdout=log, stderr=log)
-    try:
-        eventually(lambda: server.poll() is not None or "API: " in (directory / "log").read_text(), "the start of MinIO")
-        assert server.poll() is None, (directory / "log").read_text()
+    with s3_server(tmp_path_factory.mktemp("minio")) as address:
         yield address
-    finally:
-        server.kill()
-        server.wait()
-        reserved.close()
 
 
 class Storage(NamedTuple):

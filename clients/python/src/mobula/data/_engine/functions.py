@@ -63,6 +63,10 @@ class Function:
                 self._callable, self._construct = self._construct(), None
         return self._callable
 
+    def definition(self) -> object:
+        """Returns what decides the function's results, which its resources and its number of workers do not."""
+        return self._construct or self._callable, self._args, self._kwargs, self.compute.options.get("runtime_env")
+
     def step(self, apply: Callable[..., Iterable[Block]], *args: object, unit: Unit, batch_rows: int = 0, keeps_rows: bool = False) -> Step:
         """Returns the step that is ``apply(self, *args, blocks, context)``."""
         return Step(self.name, partial(apply, self, *args), batch_rows, keeps_rows, prepare=self.prepare, unit=unit)

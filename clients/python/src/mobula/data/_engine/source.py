@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, pairwise
+from typing import TYPE_CHECKING, NamedTuple
 
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
@@ -17,6 +18,16 @@ from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
 from mobula.data._engine.task import RESIZE, Step, first_rows
 from mobula.data._lazy import pa
+
+if TYPE_CHECKING:
+    from mobula.data._io.files import Files
+
+
+class Definition(NamedTuple):
+    """Everything that decides which rows a source gives: its files, if it has any, and the options of its reader."""
+
+    files: Files | None
+    options: object
 
 
 class Source:
@@ -54,6 +65,10 @@ class Source:
         """Returns the files that are read."""
         return []
 
+    def definition(self) -> Definition | None:
+        """Returns what decides the rows, or None if they can change unnoticed, as those of a database can."""
+        return None
+
 
 class Read(Node):
     """Reads a source. ``blocks`` is how many the program wants; ``limit`` is how many rows anybody will take."""
@@ -78,9 +93,13 @@ class Read(Node):
         block_bytes = run.block_bytes if self._limit is None else None
         return [_joined([work for work, _ in pieces[a:b]], block_bytes, self.source.repeatable) for a, b in pairwise(bounds) if b > a]
 
-    def offer(self, run: Run, steps: Sequence[Step]) -> list[Work] | None:
+    def work(self, run: Run) -> list[Work]:
+        """Returns the work of each task that reads the source."""
         self.prepare(run)
-        work = self._work(run, self.source.pieces(self._wanted(run), run.block_bytes))
+        return self._work(run, self.source.pieces(self._wanted(run), run.block_bytes))
+
+    def offer(self, run: Run, steps: Sequence[Step]) -> list[Work] | None:
+        work = self.work(run)
         # The program's functions are worth all CPUs, even if there is one file.
         enough = self._blocks or (1 if all(step.light for step in steps) else run.width(self.compute))
         fills_batches = not any(step.batch_rows for step in steps) or all(each.rows is not None for each in work)

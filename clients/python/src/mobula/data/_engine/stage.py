@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence, Sized
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 import mobula
 from mobula.data._engine.compute import DEFAULT, Compute
@@ -16,6 +17,8 @@ from mobula.data._engine.stream import Label, Receiver
 from mobula.data._engine.task import Step, TaskContext, choose
 from mobula.data._engine.workers import Stream
 from mobula.exceptions import RayTaskError
+
+T = TypeVar("T")
 
 _AHEAD_OF_READER, _AHEAD_OF_STRAGGLER = 1.5, 32
 """How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader and while it has none."""
@@ -78,11 +81,7 @@ class Stage:
                 following = next(work, None)  # which may wait for the stages before this one
                 exhausted = following is None
             elif wants_task and following is not None and self.workers.has_room():
-                context = TaskContext(self.stats.tasks, self._run.block_bytes)
-                receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
-                self._tasks.append(_Task(following, context, receiver))
-                self._running[self.workers.start(following, context, Position())] = self._tasks[-1]
-                self.stats.tasks += 1
+                self._tasks.append(self._start(following, self.stats.tasks))
                 following = None
             elif self._tasks and self._tasks[0].parts:
                 self.stats.hold(-self._tasks[0].parts[0].nbytes)
@@ -91,6 +90,13 @@ class Stage:
                 self._run.wait(self, blocked=wants_task)
             else:
                 return
+
+    def _start(self, work: Sequence[Work], index: int) -> _Task:
+        receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
+        task = _Task(work, TaskContext(index, self._run.block_bytes), receiver)
+        self._running[self.workers.start(work, task.context, Position())] = task
+        self.stats.tasks += 1
+        return task
 
     def _within_share(self) -> bool:
         return self.stats.held_bytes < min(self._run.share_bytes(), 4 * self.workers.width * self._run.block_bytes)
@@ -168,3 +174,37 @@ class Stage:
             self._run.release(self.workers, at_once)
             self._tasks.clear()
             self.stats.held_bytes = 0
+
+
+class UnorderedStage(Stage, Generic[T]):
+    """A stage that hands on the whole output of each task as soon as the task has finished.
+
+    Its caller starts the tasks, and limits memory through their size. ``choices`` has those of earlier runs, and gets those of the tasks.
+    """
+
+    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute, choices: dict[str, str]) -> None:
+        super().__init__(run, name, steps, compute)
+        self._choices = choices
+        self._started: list[tuple[T, _Task]] = []
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether all tasks have finished and were handed on."""
+        return not self._started
+
+    def start(self, tag: T, work: Sequence[Work], index: int) -> None:
+        """Starts a task with this index. Its workers must have room."""
+        if not self.stats.tasks:
+            self._run.stats.stages.append(self.stats)
+        self._started.append((tag, self._start(work, index)))
+
+    def finished(self) -> list[tuple[T, list[Part]]]:
+        """Returns the tag and the output of each task that has finished since the last call."""
+        self.collect()
+        finished = [(tag, list(task.parts)) for tag, task in self._started if task.has_ended]
+        self._started = [(tag, task) for tag, task in self._started if not task.has_ended]
+        self.stats.hold(-sum(part.nbytes for _, parts in finished for part in parts))
+        return finished
+
+    def _takes_from(self, task: _Task) -> bool:
+        return True

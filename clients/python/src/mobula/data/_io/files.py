@@ -15,7 +15,7 @@ from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
-from mobula.data._engine.source import Source
+from mobula.data._engine.source import Definition, Source
 from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Path, Paths, check_shared, find, has_extension, resolve
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
@@ -179,6 +179,9 @@ class FileSource(Source):
 
     def rows(self) -> int | None:
         return None if self._rows_per_file is None else self._rows_per_file * len(self._files.found)
+
+    def definition(self) -> Definition:
+        return Definition(self._files, self._decode)
 
     def paths(self) -> list[str]:
         return [file.path for file in self._files.found]

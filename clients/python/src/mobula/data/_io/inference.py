@@ -19,7 +19,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.parts import Work
 from mobula.data._engine.run import Run
-from mobula.data._engine.source import Source
+from mobula.data._engine.source import Definition, Source
 from mobula.data._engine.stage import run_stage
 from mobula.data._io.files import Files, Opener, reading
 from mobula.data._io.paths import File
@@ -162,6 +162,9 @@ class InferredSource(Source, Generic[F]):
 
     def schema(self) -> pa.Schema | None:
         return self._schema if self._inferred and self._inferred.is_complete and self._schema else None
+
+    def definition(self) -> Definition:
+        return Definition(self._files, (self._format, self._infer_bytes))
 
     def paths(self) -> list[str]:
         return [file.path for file in self._files.found]

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from mobula.data._blocks import columns, tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.parts import Work
-from mobula.data._engine.source import Source
+from mobula.data._engine.source import Definition, Source
 from mobula.data._io.files import Files, reading, with_constants
 from mobula.data._io.paths import File
 from mobula.data._lazy import np, pa
@@ -136,6 +136,9 @@ class ParquetSource(Source):
         narrow = copy.copy(self)
         narrow._reader = replace(self._reader, names=list(dict.fromkeys(names)) or self._reader.names[:1])
         return narrow
+
+    def definition(self) -> Definition:
+        return Definition(self._files, self._reader)
 
     def paths(self) -> list[str]:
         return [file.path for file in self._files.found]

@@ -13,7 +13,7 @@ import logging
 import os
 import posixpath
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal
@@ -80,6 +80,11 @@ class WriteOptions(ComputeOptions, total=False):
     filename_provider: FilenameProvider | None
     try_create_dir: bool
     arrow_open_stream_args: Mapping[str, object] | None
+
+
+def new_write_id() -> str:
+    """Returns how the names of a new write's files start. They sort after those of earlier writes."""
+    return f"{time.time_ns():x}{os.urandom(2).hex()}"
 
 
 def one_row_per_file(options: WriteOptions) -> WriteOptions:
@@ -161,6 +166,12 @@ class FileSink(Datasink[list[str]]):
 
     def begin(self) -> bool:
         """Begins a write, unless the mode forbids it; reports whether it has."""
+        if allowed := self._may_begin():
+            self._use_id(new_write_id())
+            self._create_target()
+        return allowed
+
+    def _may_begin(self) -> bool:
         if self._filesystem.get_file_info(self._folder).is_file:
             raise ValueError(f"{self._folder} is a file, but a dataset is written as a folder of files")
         if self._mode in (SaveMode.IGNORE, SaveMode.ERROR) and self._has_files():
@@ -169,16 +180,23 @@ class FileSink(Datasink[list[str]]):
             return False
         if self._is_local:
             warn_if_temporary(self._folder)
-        self._id = f"{time.time_ns():x}{os.urandom(2).hex()}"  # so that the files of a later write come after these
+        return True
+
+    def _use_id(self, write_id: str) -> None:
+        self._id = write_id
         self._target = f"{self._folder}/{_UNFINISHED}{self._id}" if self._is_local else self._folder
+
+    def _create_target(self) -> None:
         if self._is_local or (self._create and self._filesystem.type_name != "s3"):
             self._filesystem.create_dir(self._target, recursive=self._create)
-        return True
 
     def _has_files(self) -> bool:
         return any(not file.path.startswith(f"{self._folder}/{_UNFINISHED}") for file in files_below(self._filesystem, self._folder))
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> list[str]:
+        return self._write_files(blocks, lambda number: default_name(self._id, ctx.task_idx, number, self._extension))
+
+    def _write_files(self, blocks: Iterable[Block], name_of: Callable[[int], str]) -> list[str]:
         names: list[str] = []
         files: dict[str, _OpenFile] = {}  # by their folders, the oldest first
         with contextlib.ExitStack() as closer:
@@ -189,7 +207,7 @@ class FileSink(Datasink[list[str]]):
                     if folder not in files:
                         if len(files) == _OPEN_FILES_MAX:
                             files.pop(next(iter(files))).closer.close()
-                        names.append(folder + default_name(self._id, ctx.task_idx, len(names), self._extension))
+                        names.append(folder + name_of(len(names)))
                         files[folder] = self._open(names[-1], block, closer.enter_context(contextlib.ExitStack()))
                     file = files[folder]
                     rows = len(block) if self._rows_max is None else min(len(block), self._rows_max - file.rows)
@@ -245,15 +263,22 @@ class FileSink(Datasink[list[str]]):
 
     def _rewrite(self, decoder: Decoder, name: str, schema: pa.Schema) -> list[Block]:
         """Replaces a file by one with another schema. A retry finds either the old file or the new one."""
+        new_name = self._replacement_name(name)
         with self._filesystem.open_input_file(f"{self._target}/{name}") as source, contextlib.ExitStack() as closer:
             blocks = decoder(source)
             first = next(blocks)
             tables.check_columns(schema.names, first.column_names)  # an option of the writer may have renamed them
-            file = self._open(f"{name}.new", unify.conform(first, schema), closer)
+            file = self._open(new_name, unify.conform(first, schema), closer)
             for block in itertools.chain([first], blocks):
                 file.append(unify.conform(block, schema))
-        self._filesystem.move(f"{self._target}/{name}.new", f"{self._target}/{name}")
+        self._replace(f"{self._target}/{new_name}", f"{self._target}/{name}")
         return []
+
+    def _replacement_name(self, name: str) -> str:
+        return f"{name}.new"
+
+    def _replace(self, new_path: str, path: str) -> None:
+        self._filesystem.move(new_path, path)
 
     def on_write_complete(self, write_result: WriteResult[list[str]]) -> None:
         names = list(itertools.chain.from_iterable(write_result.write_returns))
@@ -268,8 +293,8 @@ class FileSink(Datasink[list[str]]):
                 self._filesystem.move(f"{self._target}/{name}", f"{self._folder}/{name}")
             self._filesystem.delete_dir(self._target)
         if self._mode == SaveMode.OVERWRITE:
-            self._delete(own=False)
-        for name, new_name in renamed.items():  # This comes last, because _delete knows the files of this write by their names.
+            self._delete(lambda path: not self._is_own(path))
+        for name, new_name in renamed.items():  # This comes last, because _is_own knows the files of this write by their names.
             self._filesystem.move(f"{self._folder}/{name}", f"{self._folder}/{new_name}")
 
     def _new_names(self, names: Sequence[str]) -> dict[str, str]:
@@ -288,18 +313,21 @@ class FileSink(Datasink[list[str]]):
             if self._is_local:
                 self._filesystem.delete_dir(self._target)
             else:
-                self._delete(own=True)
+                self._delete(self._is_own)
 
-    def _delete(self, *, own: bool) -> None:
-        """Deletes the files of this write, or all others."""
+    def _is_own(self, path: str) -> bool:
+        return posixpath.basename(path).startswith(self._id)
+
+    def _delete(self, is_unwanted: Callable[[str], bool]) -> None:
+        """Deletes the files in the folder whose paths meet a condition."""
         if self._is_local:
             for folder, folders, names in os.walk(self._folder, topdown=False):  # which, unlike Arrow's listing, follows no link
-                for path in (os.path.join(folder, name) for name in names + folders if name.startswith(self._id) == own):
+                for path in filter(is_unwanted, (os.path.join(folder, name) for name in names + folders)):
                     if os.path.islink(path) or not os.path.isdir(path):
                         os.unlink(path)
                     elif not os.listdir(path):
                         os.rmdir(path)
             return
         for file in files_below(self._filesystem, self._folder):
-            if posixpath.basename(file.path).startswith(self._id) == own:
+            if is_unwanted(file.path):
                 self._filesystem.delete_file(file.path)

@@ -1,0 +1,169 @@
+"""Describes a write, its program and its input, and says how two descriptions differ."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import mobula
+from mobula._runtime_env.copies import temporary_root
+from mobula._runtime_env.sources import digest_sources
+from mobula._session.process import process
+from mobula.data._engine.source import Definition
+from mobula.data._engine.task import Step
+from mobula.data._io.paths import File
+from mobula.data._resume.digest import Hasher
+from mobula.data.checkpoint import InvalidCheckpointingOperators
+
+if TYPE_CHECKING:
+    from pyarrow.fs import FileSystem
+
+_INSTALLERS = ("pip", "setuptools", "uv", "wheel")
+_REQUESTS_AT_ONCE = 16
+_NEIGHBOURS_MAX = 1000
+
+
+def location(filesystem: FileSystem, path: str) -> str:
+    """Returns a path with its kind of file system."""
+    return path if filesystem.type_name == "local" else f"{filesystem.type_name}://{path}"
+
+
+@dataclass(frozen=True, slots=True)
+class Fingerprint:
+    """What decides the output of a write. Most keys are phrases for an error message. Arguments and values are stored only as digests.
+
+    Attributes:
+        fixed: the settings that no ``checkpoint_version`` can change.
+        inputs: the reader's options, and the size and time of each file.
+        plan: the digest of each operator with all that it captures.
+        details: the digests of single functions and variables, which explain a difference in ``plan``.
+        arguments: the digests of the command's arguments and of the packages in its runtime environment.
+        sources: the digests of the program's files.
+        packages: the version of each installed package.
+    """
+
+    destination: str
+    fixed: dict[str, str]
+    inputs: dict[str, str]
+    plan: dict[str, str]
+    details: dict[str, str]
+    arguments: dict[str, str]
+    sources: dict[str, str]
+    packages: dict[str, str]
+
+    @classmethod
+    def of(cls, destination: str, fixed: dict[str, str], reader: Definition, steps: Sequence[Step], writer: object) -> Fingerprint:
+        """Describes a write of the running program."""
+        script = getattr(sys.modules.get("__main__"), "__file__", None)
+        homes = [os.path.dirname(form(script)) for form in (os.path.abspath, os.path.realpath)] if script else []
+        homes += filter(None, map(temporary_root, [os.getcwd(), *map(str, sys.path)]))
+        hasher = Hasher([home for home in homes if home != "/"])
+        try:
+            named = enumerate((step for step in steps if step.name), 1)
+            plan = {f"operator {number} ({step.name.partition('(')[0]})": hasher.digest(step.apply) for number, step in named}
+            plan["the writer"] = hasher.digest(writer)
+            inputs = _inputs(reader, hasher)
+        except RecursionError:
+            raise InvalidCheckpointingOperators(
+                "a function captures a value that is nested too deeply for a checkpoint: create the value in the constructor of a class"
+            ) from None
+        # The arguments of a notebook or a worker are not the user's.
+        is_command = process.worker is None and (script or sys.argv[:1] == ["-c"])
+        arguments = {f"argument {number} of the command": hasher.digest(text) for number, text in enumerate(sys.argv[1:] if is_command else (), 1)}
+        environment = mobula.get_runtime_context().runtime_env
+        arguments |= {f"{name} in the runtime_env": hasher.digest(environment[name]) for name in ("pip", "uv", "conda") if environment.get(name)}
+        return cls(destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages())
+
+    def fixed_changes(self, earlier: Fingerprint) -> list[str]:
+        """Describes the differences that can never be accepted."""
+        return [f"{name} has changed from {old} to {self.fixed[name]}" for name, old in earlier.fixed.items() if self.fixed[name] != old]
+
+    def input_changes(self, earlier: Fingerprint) -> list[str]:
+        """Describes the differences of the input."""
+        return list(_changes(earlier.inputs, self.inputs))
+
+    def program_changes(self, earlier: Fingerprint) -> list[str]:
+        """Describes the differences of the program. A file or a package that only one run has cannot matter unless other code differs too."""
+        changes = [f"the source file {name} has changed" for name in _differing(earlier.sources, self.sources)]
+        changes += _changes(earlier.arguments, self.arguments)
+        for name in _differing(earlier.packages, self.packages):
+            changes.append(f"the package {name} has changed from {earlier.packages[name]} to {self.packages[name]}")
+        if self.plan != earlier.plan:
+            changes += [f"{name} has changed" for name in _differing(earlier.details, self.details)]
+        return [*changes, *_changes(earlier.plan, self.plan)]
+
+
+def _differing(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
+    return [name for name in old if new.get(name, old[name]) != old[name]]
+
+
+def _changes(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    yield from (f"{name} has changed" for name in _differing(old, new))
+    yield from (f"{name} is new" for name in new if name not in old)
+    yield from (f"{name} is gone" for name in old if name not in new)
+
+
+def _inputs(reader: Definition, hasher: Hasher) -> dict[str, str]:
+    """Returns `Fingerprint.inputs`."""
+    files = reader.files
+    if files is None:
+        return {"the reader": hasher.digest(reader.options)}
+    if all(file.filesystem.type_name == "local" for file in files.found):
+        states = list(map(_state, files.found))
+    else:
+        with ThreadPoolExecutor(_REQUESTS_AT_ONCE) as threads:
+            states = list(threads.map(_state, files.found))
+    inputs = {"the reader": hasher.digest((reader.options, files.stream_args))}
+    for file, (name, state) in zip(files.found, states, strict=True):
+        constants = [each for pair in files.constants(file).items() for each in pair]
+        inputs[f"the input file {name}"] = f"{state} {hasher.digest(constants)}" if constants else state
+    return inputs
+
+
+def _state(file: File) -> tuple[str, str]:
+    """Returns a file's name and what shows a change of it. A file of a submission has another path and time in each attempt."""
+    root = temporary_root(file.path) if file.filesystem.type_name == "local" else None
+    name = os.path.relpath(file.path, root) if root else location(file.filesystem, file.path)
+    info = file.filesystem.get_file_info(file.path)
+    if info.mtime_ns is not None and not root:
+        return name, f"{info.size} {info.mtime_ns}"
+    digest = hashlib.sha256()
+    with file.filesystem.open_input_stream(file.path, compression=None) as stream:
+        while chunk := stream.read(1 << 20):
+            digest.update(chunk)
+    return name, digest.hexdigest()
+
+
+def _sources() -> dict[str, str]:
+    """Returns the digests of the program's files, by their paths relative to the import path."""
+    digests = {os.path.abspath(path): digest for path, digest in digest_sources("").items()}
+    for path in [Path(path) for path in digests if path.endswith(".py")]:
+        text = path.read_bytes()
+        if b"import_module(" in text or b"__import__(" in text:  # It may import any module near it.
+            for other in islice(filter(Path.is_file, sorted([*path.parent.glob("*.py"), *path.parent.glob("*/*.py")])), _NEIGHBOURS_MAX):
+                if str(other) not in digests and os.access(other, os.R_OK):
+                    digests[str(other)] = hashlib.sha256(other.read_bytes()).hexdigest()
+    roots = sorted((os.path.join(os.path.abspath(entry), "") for entry in sys.path), key=len, reverse=True)
+    named: dict[str, set[str]] = {}
+    for file, digest in digests.items():
+        name = next((file.removeprefix(root) for root in roots if file.startswith(root)), os.path.basename(file))
+        named.setdefault(name, set()).add(digest)
+    return {name: " ".join(sorted(found)) for name, found in sorted(named.items())}
+
+
+def _packages() -> dict[str, str]:
+    """Returns the versions of Python and the installed packages. The names of their folders are much faster to read than their metadata."""
+    versions = {"python": f"{sys.version_info.major}.{sys.version_info.minor}"}
+    for entry in sys.path:
+        for folder in sorted(Path(entry).glob("*-*.*-info")):
+            name, version = folder.stem.lower().split("-")[:2]
+            if name not in _INSTALLERS:
+                versions.setdefault(name, version)
+    return versions

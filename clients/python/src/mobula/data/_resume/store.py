@@ -1,0 +1,201 @@
+"""The files of a checkpoint. Only the driver reads and writes them.
+
+Each destination has a folder ``write-HASH`` below the checkpoint's path, with these files:
+
+- ``manifest``: a `Manifest`.
+- ``00000000.record`` and so on: the files of some write tasks, followed by the compressed keys of their input rows.
+- ``count``: how many records are committed, so that a missing record is noticed.
+- ``owner``: a random token of the run that has opened the checkpoint last.
+
+A folder ``submission-HASH`` has one marker for each write that a submission has completed to one destination.
+"""
+
+from __future__ import annotations
+
+import base64
+import enum
+import hashlib
+import os
+import zlib
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+from mobula.data._blocks.columns import Array
+from mobula.data._blocks.unify import BlockSchema
+from mobula.data._lazy import pa
+from mobula.data._resume import ids
+from mobula.data._resume.fingerprint import Fingerprint
+from mobula.data._resume.sink import Written
+from mobula.data._resume.storage import Folder, corrupt
+from mobula.data.checkpoint import CheckpointError
+
+_THIS_PROCESS = os.urandom(8).hex()
+
+
+class Phase(enum.StrEnum):
+    """How far a write has come. The last two phases are alternatives."""
+
+    WRITING = "writing"
+    CONVERTING = "converting"  # All rows are written, and the files get one schema.
+    PUBLISHING = "publishing"  # The files get their final names.
+    COMPLETE = "complete"
+    DELETING = "deleting"  # The write is complete, and its records may be gone.
+
+
+@dataclass(slots=True)
+class Manifest:
+    """What a write is, and how far it has come.
+
+    Attributes:
+        version: the program's ``checkpoint_version``.
+        number: how many writes the program had completed with this checkpoint path before it began this write.
+        rows: the number of input rows.
+        final_names: from the phase PUBLISHING on, the final name of each file.
+        sizes: from the phase PUBLISHING on, the bytes of each file.
+    """
+
+    write_id: str
+    fingerprint: Fingerprint
+    version: int | str
+    number: int
+    rows: int = 0
+    phase: Phase = Phase.WRITING
+    final_names: dict[str, str] = field(default_factory=dict)
+    sizes: dict[str, int] = field(default_factory=dict)
+
+    @classmethod
+    def from_json(cls, value: dict[str, Any]) -> Manifest:
+        """Is the inverse of ``asdict``."""
+        return cls(**{**value, "fingerprint": Fingerprint(**value["fingerprint"]), "phase": Phase(value["phase"])})
+
+
+def _hashed(*texts: str) -> str:
+    return hashlib.sha256(ascii(texts).encode()).hexdigest()[:24]
+
+
+class Checkpoint:
+    """The checkpoint of one destination.
+
+    Attributes:
+        tasks: the committed write tasks.
+        portions: the number of committed portions, including those without output.
+        choices: see `TaskContext`.
+    """
+
+    def __init__(self, root: Folder, destination: str) -> None:
+        self.tasks: list[Written] = []
+        self.portions = 0
+        self.choices: dict[str, str] = {}
+        self._root, self._folder = root, root.child(f"write-{_hashed(destination)}")
+        self._token = os.urandom(16).hex()
+        self._records = 0
+
+    def manifest(self) -> Manifest | None:
+        """Returns the manifest, or None if no write has begun."""
+        folder = self._folder
+        if folder.has("manifest") or any(name.endswith(".record") for name in folder.names()) or (folder.has("count") and folder.read("count")[0]):
+            return Manifest.from_json(folder.read("manifest")[0])
+        return None
+
+    def all_manifests(self) -> list[Manifest]:
+        """Returns the manifests of all destinations."""
+        folders = [self._root.child(name) for name in self._root.names() if name.startswith("write-")]
+        return [Manifest.from_json(folder.read("manifest")[0]) for folder in folders if folder.has("manifest")]
+
+    def take_over(self, expected: Manifest | None) -> None:
+        """Makes this run the owner, so that an earlier run fails at its next commit. A lock could outlast a host that has lost power."""
+        self._folder.create()
+        self._folder.write("owner", self._token)
+        if self.manifest() != expected:
+            raise self._taken_over()
+        if expected is None:
+            self._folder.write("count", 0)
+
+    def check_owner(self) -> None:
+        """Raises CheckpointError if another run has taken over."""
+        if not self._folder.has("owner") or self._folder.read("owner")[0] != self._token:
+            raise self._taken_over()
+
+    def _taken_over(self) -> CheckpointError:
+        return CheckpointError(f"another run has taken over or deleted the checkpoint {self._folder.path}. Only one run may use it at a time")
+
+    def save(self, manifest: Manifest) -> None:
+        """Creates or replaces the manifest."""
+        self.check_owner()
+        self._folder.write("manifest", asdict(manifest))
+
+    def load(self) -> ids.KeySet:
+        """Reads the records into the attributes, and returns the keys of the rows that are written. It is called once."""
+        self._records = self._folder.read("count")[0]
+        while self._folder.has(f"{self._records:08}.record"):  # The driver was killed before it updated the count.
+            self._records += 1
+        keys = ids.KeySet(self._read_records())
+        if keys.repeated():
+            raise corrupt(self._folder.path, "has several records for one row")
+        return keys
+
+    def _read_records(self) -> Iterator[Array]:
+        import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
+
+        for number in range(self._records):
+            record, data = self._folder.read(f"{number:08}.record")
+            self.tasks += [Written(task["first_row"], task["sizes"], list(map(_decode_schema, task["schemas"]))) for task in record["tasks"]]
+            self.portions += record["portions"]
+            self.choices.update(record["choices"])
+            yield ids.from_bytes(zlib.decompress(data), record["key_bytes"])
+
+    def commit(self, keys: Array, portions: int, tasks: Sequence[Written]) -> None:
+        """Records that the files of some tasks have all output of the rows with these keys."""
+        self.check_owner()
+        encoded = [{**task._asdict(), "schemas": list(map(_encode_schema, task.schemas))} for task in tasks]
+        record = {"tasks": encoded, "portions": portions, "choices": self.choices, "key_bytes": keys.itemsize}
+        level = 1 if keys.dtype.kind == "i" else 0  # Hashes do not compress.
+        self._folder.write(f"{self._records:08}.record", record, zlib.compress(keys.tobytes(), level))
+        self._records += 1
+        self._folder.write("count", self._records)
+        self.tasks += tasks
+        self.portions += portions
+
+    def delete(self) -> None:
+        """Deletes a checkpoint whose manifest has the phase DELETING."""
+        self._folder.delete(last="manifest")
+
+
+def _encode_schema(block: BlockSchema) -> dict[str, Any]:
+    return {"arrow": base64.b64encode(block.schema.serialize().to_pybytes()).decode(), "null_columns": block.null_columns}
+
+
+def _decode_schema(value: dict[str, Any]) -> BlockSchema:
+    return BlockSchema(pa.ipc.read_schema(pa.py_buffer(base64.b64decode(value["arrow"]))), tuple(value["null_columns"]))
+
+
+class CompletionMarker:
+    """Tells a later attempt of a submission that a write is complete, even if its checkpoint is deleted. Other programs have no markers.
+
+    A submission may append to one destination several times. So the markers are numbered, and each attempt uses each marker once, in order.
+
+    Attributes:
+        completed: the manifest of this write, if an earlier attempt has completed it.
+    """
+
+    def __init__(self, root: Folder, destination: str) -> None:
+        self.completed: Manifest | None = None
+        submission = os.environ.get("MOBULA_SUBMISSION_UID")
+        self._folder = root.child(f"submission-{_hashed(submission, destination)}") if submission else None
+        self._attempt = os.environ.get("MOBULA_SUBMISSION_ATTEMPT") or _THIS_PROCESS
+        self._number = 0
+        if self._folder is None:
+            return
+        for _ in range(sum(name.endswith(".marker") for name in self._folder.names())):
+            marker = self._folder.read(f"{self._number:08}.marker")[0]
+            if marker["attempt"] != self._attempt:
+                self.completed = Manifest.from_json(marker["manifest"])
+                return
+            self._number += 1
+
+    def save(self, manifest: Manifest) -> None:
+        """Records that this attempt has completed or skipped the write."""
+        if self._folder is not None:
+            self._folder.create()
+            self._folder.write(f"{self._number:08}.marker", {"attempt": self._attempt, "manifest": asdict(manifest)})

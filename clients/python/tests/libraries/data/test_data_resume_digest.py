@@ -1,0 +1,138 @@
+"""The fingerprint of a write is the same in another directory and with another hash seed, and differs after any change of the program."""
+
+import collections
+import functools
+import re
+import subprocess
+import sys
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pytest
+from support.nodes import environment
+
+import mobula
+from mobula.data._resume.digest import Hasher
+from mobula.data.expressions import col
+
+PROGRAM = """
+import abc, dataclasses, enum, logging, os, pathlib, re, sys, typing
+from random import random
+import numpy as np, pandas as pd, pyarrow as pa
+import helper, mobula
+from mobula import data
+from mobula.data.expressions import col
+
+class Colour(enum.Enum):
+    RED = 1
+
+class Pair(typing.NamedTuple):
+    left: int
+
+@dataclasses.dataclass
+class Settings(abc.ABC, typing.Generic[typing.TypeVar("T")]):
+    words: set = dataclasses.field(default_factory=lambda: {"a", "b", "c", "d"})
+    marker: object = object()
+
+    @property
+    def size(self):
+        return len(self.words)
+
+@mobula.remote
+def task():
+    return 1
+
+HERE = pathlib.Path(__file__).parent
+VALUES = [Colour.RED, Pair(1), Settings(), HERE / "model", os.getcwd(), re.compile("a"), logging.getLogger("a"), task, random]
+VALUES += [pd.DataFrame({"a": ["x", None], "b": [1, 2]}), pa.table({"a": ["x", None]}), np.arange(9)[::2], mobula.put({"e", "f", "g"}), VALUES]
+if "MODELS" in os.environ:
+    import pydantic, sklearn.ensemble, torch
+
+    class Answer(pydantic.BaseModel):
+        text: str = "a"
+
+    torch.manual_seed(0)
+    VALUES += [Answer(), torch.nn.Linear(2, 2).bfloat16(), sklearn.ensemble.RandomForestRegressor(2, random_state=0).fit([[0], [1]], [0, 1])]
+
+def work(row):
+    import late
+    assert row["id"] < 2 or os.path.exists(SHARED + "/repaired"), "not repaired"
+    return {"id": row["id"], "y": helper.scale(late.OFFSET) if VALUES and "a" in {"a", "b", "c"} else 0}
+
+SHARED = sys.argv[1]
+data.DataContext.get_current().checkpoint_config = data.checkpoint.CheckpointConfig("id", sys.argv[1] + "/checkpoint")
+data.read_csv("in.csv").filter(col("id") >= 0, concurrency=1).map(work, concurrency=1).write_csv(sys.argv[1] + "/out")
+"""
+HELPER = """
+import functools, os, random, threading
+LOCK, GENERATOR, FACTOR = threading.Lock(), random.Random(), int(os.environ.get("FACTOR", 2))
+
+@functools.cache
+def scale(x):
+    with LOCK:
+        return x * FACTOR + GENERATOR.randrange(1)
+"""
+FILES = {"job.py": PROGRAM, "helper.py": HELPER, "late.py": "OFFSET = 1", "in.csv": "id\n0\n1\n2\n", "tool-1.0.dist-info": ""}
+
+
+@pytest.mark.parametrize("variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.slow)], ids=["values", "models"])
+def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tmp_path, variables):
+    def attempt(number, files, *arguments, **more):
+        directory = tmp_path / f"host{number}/runtime/.submissions/{number}/work"
+        directory.mkdir(parents=True)
+        for name, text in files.items():
+            (directory / name).write_text(text)
+        env = environment(PYTHONHASHSEED=str(number), **variables, **more)
+        return subprocess.run([sys.executable, "job.py", tmp_path, *arguments], cwd=directory, env=env, capture_output=True, text=True, timeout=240)
+
+    assert "AssertionError: not repaired" in attempt(1, FILES).stderr
+    (tmp_path / "repaired").touch()
+    changed = {name.replace("1.0", "1.1"): text for name, text in FILES.items()} | {"late.py": "OFFSET = 2", "in.csv": "id\n0\n1\n3\n"}
+    assert set(re.findall(r"(?m)^- (.*)", attempt(2, changed, "--fast", FACTOR="3").stderr)) == {
+        "the source file late.py has changed",
+        "argument 2 of the command is new",
+        "the package tool has changed from 1.0 to 1.1",
+        "the variable FACTOR of scale has changed",
+        "the variable helper.scale of work has changed",
+        "operator 2 (Map) has changed",
+        "the input file work/in.csv has changed",
+    }
+    last = attempt(3, FILES)
+    assert last.returncode == 0 and "2 of 3 input rows are done" in last.stderr, last.stderr
+    assert [path.read_text().split()[1:] for path in sorted((tmp_path / "out").iterdir())] == [["0,2"], ["1,2"], ["2,2"]]
+
+
+def values_with(x):
+    """Returns values that each contain a number in a place that is easy to miss."""
+    array = np.zeros(5000)
+    array[2500] = x
+
+    class Slots:
+        __slots__ = ("value",)
+
+    class Constant:
+        value = x
+
+    class Static:
+        value = staticmethod(lambda: x)
+
+    class Cached:
+        value = functools.cached_property(lambda self: x)
+
+    slots, cycle = Slots(), [x]
+    slots.value = x
+    cycle.append(cycle)
+    return [
+        *(array, array[::2], array.astype(object), array.astype("M8[s]"), array.view([("a", "f8")]), np.ma.masked_equal(array, 5), np.float32(x)),
+        *(pd.DataFrame({"a": array}), pa.array(array), pa.table({"a": array}), pa.scalar(x), col("a").is_in(array.tolist()), mobula.put(array)),
+        *(slots, cycle, Constant, Constant(), type("Derived", (Static,), {}), Cached, collections.deque([x]), collections.Counter(a=x)),
+        *(lambda: x, lambda y=x: y, lambda *, y=x: y, functools.partial(max, x), functools.cache(lambda: x), {x: 1}.get, np.vectorize(lambda: x)),
+        *(eval(f"lambda: {x}"), eval("lambda: [y for _ in 'a']", {"y": x}), {frozenset([x])}, bytes([x]), np.random.default_rng(x), 10**5000 + x),
+    ]
+
+
+def test_equal_values_have_one_digest_and_different_values_have_two(node):
+    for number, values in enumerate(zip(values_with(1), values_with(1), values_with(2), strict=True)):
+        first, same, other = (Hasher([]).digest(value) for value in values)
+        assert first == same != other, number
