@@ -61,6 +61,11 @@ bench-scaling: python ## Measure how well tasks spread over 2, 8 and 32 nodes, b
 	@echo "==> tests/bench/scaling.py"
 	@.venv/bin/python tests/bench/scaling.py $(BENCH_FLAGS)
 
+.PHONY: bench-resume
+bench-resume: python .venv-libraries/built ## Measure what Data's checkpoints cost, how many rows a kill repeats, and the memory for ten million ids.
+	@echo "==> tests/bench/resume.py"
+	@.venv-libraries/bin/python tests/bench/resume.py $(BENCH_FLAGS)
+
 .PHONY: bench-sharing
 bench-sharing: python ## Measure the shares of three jobs on four nodes, and the wait of a late job, on Mobula and on Ray.
 	@echo "==> tests/bench/sharing.py"
