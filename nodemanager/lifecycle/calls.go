@@ -32,6 +32,12 @@ func (c *calls) Waiting() int { return c.waiting }
 // InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
 func (c *calls) InFlight() []*Task { return c.inFlight }
 
+// HasQueued reports whether calls of a caller, or retried calls of any caller, wait to be sent.
+func (c *calls) HasQueued(caller Caller) bool {
+	q := c.byCaller[caller]
+	return q != nil && !q.empty() || !c.front.empty()
+}
+
 // Capacity returns how many calls the actor may run at the same time.
 func (a *Actor) Capacity() int { return a.class.Capacity }
 

@@ -169,7 +169,9 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		return
 	}
 	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
-	if a == nil && handle != nil {
+	if placeholder := s.reconnection.queueCall(aid, t); placeholder != nil {
+		a, handle = placeholder, placeholder.handle
+	} else if a == nil && handle != nil {
 		a = ab.remoteActors.add(aid, handle, t.tmpl.frame.GetClass())
 	} else if a != nil && a.route.previous != nil && s.link == nil {
 		a = ab.callTarget(a)

@@ -48,6 +48,7 @@ type drainer struct {
 	actors   *actorTable
 	remote   *remoteObjects
 	durable  *durableActors
+	mover    *driverMover
 
 	reason   string // why the node is draining; empty if it is not
 	progress drainProgress
@@ -124,6 +125,7 @@ func (dn *drainer) leaveWhenIdle() {
 		if err != nil {
 			return // the node is closing
 		}
+		dn.loop.locked(dn.mover.check)
 		dn.durable.prepareDrain(dn.ctx)
 		idle := false
 		dn.loop.locked(func() { idle = dn.mayLeave(values, size) })

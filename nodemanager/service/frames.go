@@ -14,8 +14,8 @@ import (
 // frames handles all complete frames that the session has received.
 func (n *Node) frames(s *session) error {
 	for {
-		kind, payload, ok, err := s.conn.Next()
-		if err != nil || !ok {
+		kind, payload, ok, err := s.nextFrame()
+		if err != nil || !ok || s.reconnection.pauseFor(kind, payload) {
 			return err
 		}
 		if err := n.frame(s, kind, payload); err != nil {
@@ -132,8 +132,15 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		if s.link == nil {
 			k.GetActor.ActorId = nil // A client may use only the actors whose names or handles it has.
 		}
-		n.queries.answerLater(s, q, r, func(context.Context) error { return n.resolver.find(s, k.GetActor, r) })
+		n.queries.answerLater(s, q, r, func(context.Context) error { return n.adopter.getActor(s, k.GetActor, r) })
 		return nil
+	case *mobulav1.Query_Adopt:
+		if s.link == nil {
+			return n.adopter.onAdopt(s, q)
+		}
+		n.mover.onAdopt(s, k.Adopt, r)
+	case *mobulav1.Query_Leave:
+		n.mover.onLeave(s)
 	case *mobulav1.Query_KeyValue:
 		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.queries.keyValue(ctx, s, k.KeyValue, r) })
 		return nil

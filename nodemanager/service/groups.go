@@ -369,6 +369,16 @@ func (pg *placementGroups) removeWithDriver(j *job) {
 	}
 }
 
+// needDriver reports whether a job has groups that are removed when its driver exits.
+func (pg *placementGroups) needDriver(j *job) bool {
+	for _, p := range pg.byID {
+		if p.job == j && !p.removed && !p.detached && !p.outlivesDriver {
+			return true
+		}
+	}
+	return false
+}
+
 // removeReservedFor frees the bundles that the peer of a closed link has reserved on this node, except those of detached groups.
 func (pg *placementGroups) removeReservedFor(lost *link) {
 	for _, p := range pg.byID {

@@ -129,11 +129,14 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 	if reason := invalidEnv(h.GetWorkerEnv()); reason != "" {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the environment of the job's workers: %s", reason)
 	}
-	if jt.drainer.currentReason() != "" {
+	if !jt.acceptsJobs() && (h.GetRole() != mobulav1.Role_ROLE_NODE || !h.GetReconnects()) {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "use another node", "the node takes no new work: %s", jt.drainer.currentReason())
 	}
 	if reason := invalidPriority(h.GetPriority()); reason != "" {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
+	}
+	if size := len(h.GetPrevious()); size != 0 && size != previousBytes {
+		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the previous session is named by %d bytes, not %d", size, previousBytes)
 	}
 	if len(h.GetNamespace()) > jt.limits.name {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "namespace is longer than %d bytes", jt.limits.name)
@@ -145,7 +148,7 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "a Python driver must name the interpreter of its workers in worker_args")
 	}
 	j := &job{
-		namespace: h.GetNamespace(), program: h.GetProgram(), language: h.GetLanguage(), started: time.Now().UnixNano(),
+		namespace: h.GetNamespace(), program: h.GetProgram(), language: h.GetLanguage(), started: time.Now().UnixNano(), reconnects: h.GetReconnects(),
 		code:      jobCode{functions: make(map[string]uint64, len(h.GetFunctions())), shipped: newShippedCode()},
 		budget:    jobBudget{maxTasks: jt.cfg.JobTasks, priority: h.GetPriority()},
 		workers:   jobWorkers{args: h.GetWorkerArgs(), dir: h.GetWorkingDir(), driverDir: h.GetWorkingDir(), env: h.GetWorkerEnv(), envs: make(map[string]map[string]string)},

@@ -79,6 +79,8 @@ type Node struct {
 	watcher        *nodeWatcher
 	cycles         *cycleFinder
 	dispatcher     *dispatcher
+	adopter        *adopter
+	mover          *driverMover
 	drainer        *drainer
 	explainer      *explainer
 	lister         *lister

@@ -303,8 +303,8 @@ func (ot *objectTable) onRelease(s *session, payload []byte) error {
 		if o == nil {
 			continue // The object was freed when another session closed.
 		}
-		if o.HeldBy(s.id) == 0 && (jobOf(o) != s.job || s.link != nil) {
-			continue // The session's Hold was ignored, because the object was not shared with it or did not exist.
+		if o.HeldBy(s.id) == 0 && (jobOf(o) != s.job || s.link != nil || s.reconnection != nil) {
+			continue // The session's Hold or adoption had no effect, because the object was not shared with it or did not exist.
 		}
 		if v := o.Value(); v != nil && v.Stored && !s.unpins && o.HeldBy(s.id) == 1 {
 			ot.storage.unpinAll(s, oid)

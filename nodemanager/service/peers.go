@@ -141,6 +141,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
 		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true, LanguageVersion: j.workers.host.version,
 		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "", Priority: j.budget.priority,
+		Reconnects: j.reconnects,
 	}
 	for name, fingerprint := range j.code.functions {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})

@@ -41,7 +41,8 @@ type session struct {
 	dirty    bool        // frames were appended since the last flush
 	held     *heldFrames // frames that wait behind a commit barrier; nil while frames are sent at once
 
-	postponed postponedAnswers
+	postponed    postponedAnswers
+	reconnection *reconnection // nil unless the client is a driver that reconnects
 }
 
 // remoteDriver reports whether the session is that of a driver behind the gateway. Such a driver has no process on this machine.

@@ -139,6 +139,9 @@ func (ss *sessionServer) hello(s *session) error {
 		return err
 	}
 	ss.welcome(s)
+	if s.link != nil && !ss.jobs.acceptsJobs() { // The peer must not forward tasks over its new link.
+		ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_BEGUN})
+	}
 	ss.loop.flushEvent()
 	return nil
 }
@@ -237,7 +240,7 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 		j.namespace = "anonymous-" + j.id.String()[:12]
 	}
 	j.driver, j.code.executable, j.ownsNode = s, executable, s.owner && h.GetOwnsNode()
-	s.job = j
+	s.job, s.reconnection = j, newReconnection(h)
 	s.conn.ExplainOverflow()
 	ss.jobs.add(j)
 	ss.storage.openSession(s)
@@ -257,7 +260,7 @@ func (ss *sessionServer) welcome(s *session) {
 		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, Locates: s.link != nil && s.link.locates,
-		Fences: s.link != nil && s.link.fenceable, BundleSelectors: true, SubmitNames: true, Priorities: true,
+		Fences: s.link != nil && s.link.fenceable, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
 		Limits: &mobulav1.Limits{
 			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
 			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,
@@ -384,7 +387,9 @@ func (ss *sessionServer) read(s *session) error {
 		if caughtUp != nil {
 			ss.overflow.pause(caughtUp)
 		}
-		if err := s.conn.Fill(); err != nil {
+		if r := s.reconnection; r != nil && r.paused != nil {
+			<-r.paused.resume // The search has a time limit, and stops with the node.
+		} else if err := s.conn.Fill(); err != nil {
 			return err
 		}
 	}

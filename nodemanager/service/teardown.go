@@ -65,6 +65,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.cfg.OwnerGone() // The whole node exits, so nothing needs to be freed.
 			return
 		}
+		n.adopter.sessionGone(s)
 		n.answers.sessionGone(s)
 		mayHaveRecords := n.peers.mayHaveRecords(s.link)
 		if !mayHaveRecords { // Otherwise the ownership transfer may need the holds, and drops them afterwards.

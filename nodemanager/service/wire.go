@@ -68,7 +68,9 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
 	n.cycles = &cycleFinder{shared: n.shared, loop: n.loop, jobs: n.jobs, queries: n.queries, actors: n.actors, peers: n.peers, remote: n.remote, transfers: n.transfers}
 	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
-	n.drainer = &drainer{shared: n.shared, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
+	n.adopter = &adopter{shared: n.shared, loop: n.loop, actors: n.actors, tasks: n.tasks, objects: n.objects, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, resolver: n.resolver, transfers: n.transfers}
+	n.mover = &driverMover{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, groups: n.groups}
+	n.drainer = &drainer{shared: n.shared, mover: n.mover, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
 	n.explainer = &explainer{shared: n.shared, problems: n.problems, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
 	n.lister = &lister{shared: n.shared, problems: n.problems, events: n.events, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
 	n.reporter = &activityReporter{shared: n.shared, loop: n.loop, history: n.history, activity: n.activity, jobs: n.jobs, workers: n.workers, usage: n.usage, envs: n.envs, actors: n.actors, spillback: n.spillback, groups: n.groups, explainer: n.explainer, lister: n.lister}
