@@ -94,7 +94,7 @@ func (g *gateway) Close() error {
 }
 
 func nodeStopped() *link.ClosedError {
-	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "start the program again when the cluster is back", "the node of this job has stopped")
+	return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "submit the work again when the cluster is back", "the node of this job has stopped")
 }
 
 // request is what a relay asks for.

@@ -30,10 +30,11 @@ const (
 	// firstTimeout and firstAttempts limit the first connection. attemptTimeout limits any one attempt.
 	firstTimeout, firstAttempts, attemptTimeout = 30 * time.Second, 8, 15 * time.Second
 	// retryFirst and retryMax bound the pause between two attempts.
-	retryFirst, retryMax = 20 * time.Millisecond, 3 * time.Second
+	retryFirst, retryMax = 20 * time.Millisecond, time.Second
 
 	unreachableHint = "check the address, and that the head runs with --dashboard-host 0.0.0.0 or that its port is forwarded"
 	plainHint       = "start the head with --dashboard-tls-cert and --dashboard-tls-key, or use mobula:// in a private network"
+	lostHint        = "submit the work again"
 	tokenHint       = "set RAY_AUTH_TOKEN to the cluster's token, or to a token with the role submit"
 )
 
@@ -44,6 +45,7 @@ type dialer struct {
 	transport *http.Transport
 	id        string
 	attempts  uint64
+	failover  bool
 	greeting  http.Header // the gateway's first answer; nil before
 }
 
@@ -63,7 +65,7 @@ func newDialer(cfg Config) (*dialer, error) {
 		}
 	}
 	transport := &http.Transport{Proxy: cfg.Proxy, TLSClientConfig: config, DisableKeepAlives: true}
-	return &dialer{url: base, token: cfg.Token, transport: transport, id: rand.Text()}, nil
+	return &dialer{url: base, token: cfg.Token, transport: transport, id: rand.Text(), failover: cfg.Failover}, nil
 }
 
 // parseAddress returns the URL of the port that an address names.
@@ -85,7 +87,7 @@ func parseAddress(address string) (*url.URL, error) {
 
 // open opens the session's first connection. It gives up at once on failures that a mistake in the address explains.
 func (d *dialer) open(ctx context.Context) (link.Socket, error) {
-	ctx, cancel := context.WithTimeout(ctx, firstTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.limit(firstTimeout))
 	defer cancel()
 	for pause := backoff.New(retryFirst, retryMax); ; {
 		ws, err := d.dial(ctx)
@@ -105,6 +107,14 @@ func (d *dialer) open(ctx context.Context) (link.Socket, error) {
 	}
 }
 
+// limit returns the time limit that applies instead of the usual one.
+func (d *dialer) limit(usual time.Duration) time.Duration {
+	if d.failover {
+		return failoverGrace
+	}
+	return usual
+}
+
 // grace returns how long the gateway waits for a new connection.
 func (d *dialer) grace() time.Duration {
 	grace, _ := time.ParseDuration(d.greeting.Get(link.HeaderGrace)) // Without it, there is no grace.
@@ -113,7 +123,7 @@ func (d *dialer) grace() time.Duration {
 
 // dial makes one attempt. A *link.ClosedError means that another attempt is useless.
 func (d *dialer) dial(ctx context.Context) (link.Socket, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.limit(attemptTimeout))
 	defer cancel()
 	d.attempts++
 	query := url.Values{"version": {link.Version}, "attempt": {strconv.FormatUint(d.attempts, 10)}}
@@ -149,9 +159,9 @@ func (d *dialer) refusal(answer *http.Response) error {
 	instance := answer.Header.Get(link.HeaderInstance)
 	switch {
 	case status == http.StatusGone && resuming && instance != d.greeting.Get(link.HeaderInstance):
-		return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "start the program again", "the node at %s has restarted, so this job is lost", d.url)
+		return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, lostHint, "the node at %s has restarted, so this job is lost", d.url)
 	case status == http.StatusGone:
-		return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "start the program again", "%s", text)
+		return link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, lostHint, "%s", text)
 	case (status == http.StatusUnauthorized || status == http.StatusForbidden) && resuming:
 		return link.Closed(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "start the program again with a valid token",
 			"%s no longer accepts the token, which also happens if the node has restarted: %s", d.url, text)

@@ -17,6 +17,9 @@ import (
 // envCAFile names the file of Config.CAFile.
 const envCAFile = "MOBULA_CA_FILE"
 
+// envFailover sets Config.Failover. It is a variable and not a flag, so that an older relay ignores it.
+const envFailover = "MOBULA_RELAY_FAILOVER"
+
 // Main is the program that a client starts. It takes its settings from the environment, and writes one line of JSON to stdout: its Info,
 // or why it has failed. It then serves the driver, until the session closes, stdin ends or ctx is done.
 func Main(ctx context.Context, address string, stdin io.Reader, stdout io.Writer) error {
@@ -44,7 +47,7 @@ func openFromEnvironment(ctx context.Context, address string) (*Relay, error) {
 	if err != nil {
 		return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, tokenHint, "%v", err)
 	}
-	return Open(ctx, Config{Address: address, Token: token, CAFile: os.Getenv(envCAFile), Proxy: http.ProxyFromEnvironment})
+	return Open(ctx, Config{Address: address, Token: token, CAFile: os.Getenv(envCAFile), Proxy: http.ProxyFromEnvironment, Failover: os.Getenv(envFailover) == "1"})
 }
 
 // asClosed returns an error with a kind.

@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -24,6 +25,8 @@ import (
 const (
 	// warnAfter is how long the connection may be down before the user is told.
 	warnAfter = 5 * time.Second
+	// failoverGrace replaces the gateway's grace period and the time limits of connecting, if Config.Failover is set.
+	failoverGrace = 3 * time.Second
 	// lingerTimeout is how long the relay tries to deliver the last frames of a driver that has left.
 	lingerTimeout = 30 * time.Second
 )
@@ -40,6 +43,9 @@ type Config struct {
 	Proxy func(*http.Request) (*url.URL, error)
 	// TempDir is where the relay creates its directory. The default is the system's temporary directory.
 	TempDir string
+	// Failover says that the driver prefers a new session to a wait. The relay then gives its session up as soon as the port refuses a
+	// connection, or after failoverGrace.
+	Failover bool
 }
 
 // Info is what a client needs to know before it sends Hello.
@@ -140,6 +146,8 @@ func (r *Relay) reconnect(o *outage) link.Socket {
 		switch down := time.Since(o.since); {
 		case final:
 			r.link.Close(closed)
+		case r.dialer.failover && (errors.Is(err, syscall.ECONNREFUSED) || down > failoverGrace):
+			r.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "", "the connection to %s is down, so this job is lost: %v", r.info.URL, cmp.Or(err, o.cause)))
 		case down > grace:
 			r.link.Close(link.Closed(mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, "start the program again, or submit it as a job, which needs no connection",
 				"the connection to %s was down for more than %v, so this job is lost: %v", r.info.URL, grace, cmp.Or(err, o.cause)))
