@@ -6,7 +6,7 @@ import { Language, TemplateKind } from "./gen/mobula/v1/task_pb.js";
 import { fullName, register } from "./modules.js";
 import { type ActorOptions, encode as encodeOptions, type MethodOptions, nanoseconds, type TaskOptions } from "./options.js";
 import { placeholderSession } from "./placeholder-session.js";
-import { type ActorKind, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
+import { type ActorKind, currentSession, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
 import { ARGS_BYTES, type Session, type TemplateInit } from "./session.js";
 import { Items, Stream } from "./stream.js";
 import { loading, running } from "./task.js";
@@ -280,7 +280,7 @@ export function actorHandle<C>(held: Held & { readonly actor: ActorKind }): Acto
 
 /** Returns a method of an actor. The method keeps the actor's handle alive. */
 function remoteMethod(handle: object, name: string, options: MethodOptions): Remote<AnyFunction, MethodOptions> {
-  const { session, entry, actor } = heldBy(handle) as Held & { actor: ActorKind };
+  const { actor } = heldBy(handle) as Held & { actor: ActorKind };
   const { signal: _signal, timeoutMs: _timeoutMs, ...shared } = options;
   const templateFor = (streaming: boolean) => {
     const key = `${name} ${streaming} ${JSON.stringify(shared)}`;
@@ -305,8 +305,9 @@ function remoteMethod(handle: object, name: string, options: MethodOptions): Rem
   const template = templateFor(false);
   return remoteOf(
     (args, streams) => {
-      heldBy(handle); // keeps the handle alive
-      return call(session, streams ? templateFor(true) : template, args, options, streams, entry);
+      const held = heldBy(handle); // keeps the handle alive
+      const session = currentSession(held);
+      return call(session, streams ? templateFor(true) : template, args, options, streams, use(session, held));
     },
     (more) => remoteMethod(handle, name, { ...options, ...more }),
   );

@@ -21,6 +21,13 @@ export class Entry {
   asked: "" | "ready" | "value" = "";
   /** Receives the further results of the call whose first result this is. */
   sink: ResultSink | undefined;
+  // Only a driver that reconnects sets the next three fields. They are merely declared, so that they do not enlarge every entry.
+  /** The id of the actor that `getIfExists` has found for this handle. */
+  declare aliasOf?: Uint8Array;
+  /** The same object in a later session. This entry has a hold on it. */
+  declare successor?: { readonly session: { release(entry: Entry): void }; readonly entry: Entry } | undefined;
+  /** Whether the node has not given the session a hold yet. */
+  declare isExpected?: boolean;
   #watchers: Set<() => void> | undefined;
 
   /** `id` is the object's id. With `isRoot`, it is the prefix of the session's own ids instead, and `key` is the object's number. */

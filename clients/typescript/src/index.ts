@@ -4,6 +4,8 @@ export type { Checkpointed } from "./actor-hooks.js";
 export { checkpoint, exitActor, restore } from "./actor-hooks.js";
 export type { Actor, ActorClass, AnyFunction, Arguments, Remote, RemoteSeveral, Yielded } from "./calls.js";
 export { actor, goActor, goFunction, pythonClass, pythonFunction, remote, typescriptClass, typescriptFunction } from "./calls.js";
+export type { ConnectionState } from "./connection-state.js";
+export { connectionState, watchConnection } from "./connection-state.js";
 export type { DashboardOptions } from "./dashboard.js";
 export type { ErrorCode, ErrorDetails, ErrorReason, Execution } from "./errors.js";
 export { MobulaError, RemoteError, TaskError } from "./errors.js";

@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { existsSync, renameSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
+import { createServer, type Server } from "node:net";
 import { dirname, join } from "node:path";
 
 import { invalid } from "./options.js";
@@ -71,6 +71,7 @@ export class Metric {
 export function reportMetrics(address: string, worker: Uint8Array = new Uint8Array()): void {
   const folder = join(dirname(address.replace(/^unix:/, "")), "metrics");
   if (report?.isIn(folder)) return; // A second report to the same node would count everything twice.
+  report?.close();
   report = existsSync(folder) ? new Report(folder, Buffer.from(worker).toString("hex")) : undefined;
   if (metrics.size > 0) report?.changed();
 }
@@ -80,6 +81,8 @@ class Report {
   readonly #path: string;
   readonly #worker: string;
   #isOpen = false;
+  #server: Server | undefined;
+  readonly #onExit = () => this.#write();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(folder: string, worker: string) {
@@ -90,6 +93,12 @@ class Report {
   /** Reports whether the files are in a folder. A node that restarts empties its folder. */
   isIn(folder: string): boolean {
     return dirname(this.#path) === folder && existsSync(this.#path);
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#server?.close();
+    process.off("exit", this.#onExit);
   }
 
   changed(): void {
@@ -105,11 +114,11 @@ class Report {
     this.#isOpen = true;
     const warn = (why: string) => process.emitWarning(`the metrics of this process are not reported: ${why}`);
     if (Buffer.byteLength(this.#path) > SOCKET_PATH_BYTES) return warn(`${this.#path} is too long for a socket; give the node a shorter directory`);
-    createServer((socket) => socket.destroy())
+    this.#server = createServer((socket) => socket.destroy())
       .on("error", (error) => warn(error.message))
       .listen({ path: this.#path, exclusive: true })
       .unref();
-    process.once("exit", () => this.#write());
+    process.once("exit", this.#onExit);
   }
 
   #write(): void {

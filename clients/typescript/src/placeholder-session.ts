@@ -18,6 +18,7 @@ export function placeholderSession(load: Loading, { directory, welcome }: Sessio
     directory,
     welcome,
     ended: false,
+    driver: undefined,
     admit: refuseTask,
     check: refuseTask,
     ask: refuseTask,

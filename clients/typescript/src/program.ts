@@ -1,6 +1,8 @@
 import { type Actor, actorHandle, found, session, setSession } from "./calls.js";
 import { connectStubs } from "./connect.js";
+import { connectionState } from "./connection-state.js";
 import { announceDashboard, announceRemoteDashboard, type DashboardOptions, dashboardSettings, readDashboard } from "./dashboard.js";
+import { Driver, splitAddresses, wantsReconnection } from "./driver.js";
 import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
@@ -11,12 +13,12 @@ import { BUILD, checkVersion, chooseAddress, isRemote, joinNode, type NodeSettin
 import { invalid } from "./options.js";
 import { jobPriority, noPriorities } from "./priority.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
-import { getValue, heldBy, packFor, Ref } from "./refs.js";
+import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "./refs.js";
 import { joinRelay, reachCluster } from "./relay.js";
 import { countdown, RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
 import { reportToSubmission, submissionVariables } from "./submission.js";
 import { enterLoad, isWorker, loading, running } from "./task.js";
-import { closeTracing, openTracing } from "./tracing.js";
+import { closeTracing, identifySpans, openTracing } from "./tracing.js";
 
 /** The prefix of a line in which a Python worker names the function or actor that writes the following lines. */
 const SOURCE = "\x1e\x1emobula-source ";
@@ -24,6 +26,8 @@ const SOURCE = "\x1e\x1emobula-source ";
 /** The options that give a node its resources, and those that make it serve or record something. */
 const RESOURCE_OPTIONS: readonly string[] = ["numCpus", "numGpus", "memory", "resources", "storeBytes"] satisfies (keyof InitOptions)[];
 const SERVICE_OPTIONS: readonly string[] = ["metricsPort", "dashboard", "historyDir"] satisfies (keyof InitOptions)[];
+/** The options that also apply to the later sessions of a driver. */
+const JOB_OPTIONS: readonly string[] = ["workerEnv", "logs", "project", "priority"] satisfies (keyof InitOptions)[];
 
 /** How `init` finds a node, and the settings of the program's job. */
 export interface InitOptions extends NodeSettings, DashboardOptions {
@@ -34,8 +38,15 @@ export interface InitOptions extends NodeSettings, DashboardOptions {
    *
    * "mobula://host", "mobulas://host" (with TLS) and "ray://host:10001" make the program a remote driver of a cluster on other machines. That needs a token
    * in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's variables, except those of `workerEnv`. See also `project`.
+   *
+   * Several addresses of one cluster are separated by commas. The program uses the first that answers, and moves on when that node is lost or drained.
    */
   readonly address?: string;
+  /**
+   * Whether a program that has joined a running node opens a new session after it has lost its own. The default is true, unless MOBULA_RECONNECT is 0.
+   * By default, a remote driver with one address first waits up to ten minutes for its connection to return. With `true`, it waits at most three seconds.
+   */
+  readonly reconnect?: boolean;
   /** The namespace of named actors. By default the job gets a namespace of its own. */
   readonly namespace?: string;
   /** The job's priority, from −9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY, or else 0. */
@@ -65,7 +76,7 @@ export interface Cluster extends AsyncDisposable {
   readonly dashboardUrl?: string;
 }
 
-let opening: Promise<Session> | undefined;
+let opening: Promise<Driver> | undefined;
 
 /**
  * Starts a node that stops when the program exits, or connects to a running node. It compares imported generated modules with their sources, for at most
@@ -84,12 +95,11 @@ export async function init(options: InitOptions = {}): Promise<Cluster> {
   opening = connect(options);
   try {
     const opened = await opening;
-    setSession(opened);
     await connectStubs().catch(async (error: unknown) => {
       await shutdown();
       throw error;
     });
-    return clusterOf(opened);
+    return clusterOf(opened.current);
   } catch (error) {
     opening = undefined;
     throw error;
@@ -102,11 +112,54 @@ function clusterOf({ welcome: { namespace, nodeId, nodePid, address }, relay }: 
   return dashboardUrl ? { ...cluster, dashboardUrl } : cluster;
 }
 
-async function connect({ address: option, namespace = "", workerEnv = {}, logs = true, project, priority: given, ...settings }: InitOptions) {
+/** Where and how one session is opened. */
+interface Attempt {
+  readonly address: string;
+  /** The option of `init`; undefined only if the program may start its own node instead. */
+  readonly option: string | undefined;
+  readonly failover: boolean;
+  readonly workingDirectory: string;
+  readonly hello: { readonly reconnects: boolean; readonly mayMove: boolean; readonly previous?: Uint8Array };
+}
+
+/** Opens the first session, at the first address that answers. */
+async function connect({ address: option, reconnect, ...options }: InitOptions): Promise<Driver> {
+  const reconnects = wantsReconnection(reconnect);
+  const addresses = splitAddresses(await chooseAddress(option));
+  const mayMove = reconnects && addresses.length > 1;
+  const shared = { failover: mayMove || (reconnects && reconnect === true), workingDirectory: process.cwd(), hello: { reconnects, mayMove } };
+  for (let at = 0; ; at++) {
+    const address = addresses[at] ?? "";
+    const attempt = { ...shared, address, option: addresses.length > 1 ? address : option };
+    const first = await openSession(attempt, options).catch((error: unknown) => {
+      if (at === addresses.length - 1 || !(error instanceof MobulaError && ["UNAVAILABLE", "NODE_LOST"].includes(error.code))) throw error;
+    });
+    if (!first) continue;
+    const { opened, owned } = first;
+    await announceSession(opened, owned, options);
+    if (address === "auto") addresses[at] = opened.welcome.address; // Later, "auto" might mean another cluster.
+    const ofJob = Object.entries(options).filter(([name]) => JOB_OPTIONS.includes(name));
+    const later = { ...Object.fromEntries(ofJob), namespace: opened.welcome.namespace };
+    return new Driver(opened, at, { addresses: reconnects && !owned ? addresses : [], open: reopener(attempt, later), use: useSession });
+  }
+}
+
+function reopener(first: Attempt, options: InitOptions): (address: string, previous: Uint8Array) => Promise<Session> {
+  return async (address, previous) =>
+    (await openSession({ ...first, address, option: address, hello: { ...first.hello, previous } }, options)).opened;
+}
+
+function useSession(current: Session): void {
+  setSession(current);
+  identifySpans({ node: current.welcome.nodeId, job: current.welcome.jobId });
+  reportMetrics(current.welcome.address);
+}
+
+async function openSession(attempt: Attempt, { namespace = "", workerEnv = {}, logs = true, project, priority: given, ...settings }: InitOptions) {
   const priority = jobPriority(given);
-  const { connection, files, projectEnv } = await reachNode(option, project, settings);
+  const { connection, files, projectEnv } = await reachNode(attempt, project, settings);
   const { relay, owned } = connection;
-  const directory = files?.directory ?? process.cwd();
+  const directory = files?.directory ?? attempt.workingDirectory;
   const hello = {
     protocolVersion: PROTOCOL_VERSION,
     build: BUILD,
@@ -123,6 +176,7 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
     workerEnv: { ...(relay ? {} : environment(owned)), ...submissionVariables(), ...workerEnv, ...projectEnv },
     functions: names(directory).map((name) => ({ name })),
     ownsNode: owned,
+    ...(owned ? {} : attempt.hello),
     wantsLogs: logs,
     readsFiles: true,
     resultCreditBytes: BigInt(RESULT_WINDOW),
@@ -132,21 +186,24 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
     await opened.close();
     throw noPriorities();
   }
+  return { opened, owned };
+}
+
+/** Does what is needed once after `init` has opened its session. */
+async function announceSession(opened: Session, owned: boolean, settings: DashboardOptions): Promise<void> {
+  const { relay } = opened;
   await openTracing({ node: opened.welcome.nodeId, job: opened.welcome.jobId, worker: undefined });
-  reportMetrics(opened.welcome.address);
   if (!owned && !relay) reportToSubmission(opened.welcome.jobId);
   if (settings.dashboard && relay) announceRemoteDashboard(relay.dashboardUrl);
   else if (settings.dashboard) announceDashboard(opened.welcome.address, owned);
   process.once("beforeExit", shutdown); // the program is about to exit, and the final output of its workers may not have arrived yet
-  return opened;
 }
 
 /** Starts a node or a relay, or finds a running node. It sends the project there, and connects. */
-async function reachNode(option: string | undefined, project: InitOptions["project"], settings: NodeSettings & DashboardOptions) {
+async function reachNode({ address, option, failover }: Attempt, project: InitOptions["project"], settings: NodeSettings & DashboardOptions) {
   let files = project === undefined || project === false ? undefined : readProject(project);
   const dashboard = dashboardSettings(settings);
-  let address = await chooseAddress(option);
-  const relay = isRemote(address) ? await reachCluster(address, option) : undefined;
+  const relay = isRemote(address) ? await reachCluster(address, option, failover) : undefined;
   if (isRemote(address) && !relay) address = "";
   try {
     if (address && settings.metricsPort !== undefined) throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
@@ -191,7 +248,7 @@ export async function shutdown(): Promise<void> {
 /** Calls `shutdown` if the program is connected to one of these nodes. */
 export async function shutdownIfConnectedTo(nodeIds: readonly string[]): Promise<void> {
   const opened = await opening?.catch(() => undefined);
-  if (opened && nodeIds.includes(clusterOf(opened).nodeId)) await shutdown();
+  if (opened && nodeIds.includes(clusterOf(opened.current).nodeId)) await shutdown();
 }
 
 /** Stores a value as an object that several calls can share. It waits while the node has no room. */
@@ -227,23 +284,26 @@ export async function wait<R extends Ref<unknown>>(
 ): Promise<{ ready: R[]; rest: R[] }> {
   if (!(Number.isInteger(count) && count >= 1 && count <= refs.length)) throw new RangeError(`count is ${count}, and there are ${refs.length} refs`);
   const held = refs.map(heldBy);
-  const isReady = () => held.filter(({ entry }) => entry.ready).length >= count;
+  const isDone = ({ session, entry }: Held) => entry.ready || session.ended; // After a loss, `get` fails at once.
+  const isReady = () => held.filter(isDone).length >= count;
   for (const { session, entry } of held) session.ask(entry, "ready");
   if (!isReady() && held[0]) {
     const begin = (wake: () => void) => {
       const look = () => {
-        if (isReady() || held[0]?.session.ended) wake();
+        if (isReady()) wake();
       };
       for (const { entry } of held) entry.watch(look);
       return () => {
         for (const { entry } of held) entry.unwatch(look);
       };
     };
-    await held[0].session.wait({ signal, timeoutMs }, begin).catch((error: unknown) => {
-      if (!(error instanceof MobulaError && error.code === "GET_TIMEOUT")) throw error;
-    });
+    await currentSession(held[0])
+      .wait({ signal, timeoutMs }, begin)
+      .catch((error: unknown) => {
+        if (!(error instanceof MobulaError && error.code === "GET_TIMEOUT")) throw error;
+      });
   }
-  const ready = new Set(refs.filter((_, i) => held[i]?.entry.ready).slice(0, count));
+  const ready = new Set(refs.filter((ref) => isDone(heldBy(ref))).slice(0, count));
   return { ready: [...ready], rest: refs.filter((ref) => !ready.has(ref)) };
 }
 
@@ -255,8 +315,10 @@ export function cancel(ref: Ref<unknown>, { force = false, recursive = false } =
 
 /** Kills an actor immediately. With `restart`, the actor is restarted if it has restarts left. */
 export function kill(actor: Actor<unknown>, { restart = false } = {}): void {
-  const { session, entry } = heldBy(actor);
-  session.kill(entry.id.subarray(0, 16), !restart);
+  const held = heldBy(actor);
+  const session = currentSession(held);
+  if (connectionState() === "reconnecting") session.admit(); // throws, because the actor may be running
+  session.kill(use(session, held).id.subarray(0, 16), !restart);
 }
 
 /** Finds an actor by its name, in the program's namespace or another. */

@@ -1,3 +1,4 @@
+import { adopt } from "./adoption.js";
 import type { Entry } from "./entry.js";
 import { MobulaError } from "./errors.js";
 import type { Language } from "./gen/mobula/v1/task_pb.js";
@@ -72,18 +73,28 @@ export function packFor(session: Session, value: unknown, root?: string, write =
   const names = (object: object): Named | undefined => {
     const held = behindRef(object) ?? behind.get(object);
     if (!held) return undefined;
-    uses.push(use(session, held));
-    return { id: held.entry.id, className: held.actor?.className };
+    const entry = use(session, held);
+    uses.push(entry);
+    return { id: entry.id, className: held.actor?.className };
   };
   return { packed: write(value, names, root), uses };
 }
 
-/** Returns the entry of a ref or an actor that is used in a call. It throws if the entry belongs to another session. */
+/** Returns the entry of a ref or an actor that is used in a call. It throws if the session cannot use it. */
 export function use(session: Session, held: Held): Entry {
   if (held.session === session) return held.entry;
+  if (session.driver && session.driver === held.session.driver) {
+    if (held.session.ended && !(held.actor && session.welcome.adopts)) held.session.admit(); // throws
+    return adopt(session, held.entry, held.session);
+  }
   throw new MobulaError("INVALID_ARGUMENT", "a ref or an actor belongs to an earlier session, or to the top level of the driver's module", {
     execution: "not executed",
   });
+}
+
+/** Returns the session through which an actor is reached now. */
+export function currentSession({ session }: Held): Session {
+  return session.driver?.current ?? session;
 }
 
 /** Waits for a value and reads it. `make` gives the program's object for a ref or an actor inside. */

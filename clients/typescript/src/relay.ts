@@ -33,9 +33,9 @@ interface Report {
  * Starts a relay for the address that `chooseAddress` has returned for an option. If only RAY_ADDRESS says "ray://", the server may be Ray's own. The rule
  * of `chooseAddress` then applies, and the result is undefined, unless a gateway has refused the token.
  */
-export async function reachCluster(address: string, option: string | undefined): Promise<Relay | undefined> {
+export async function reachCluster(address: string, option: string | undefined, failover: boolean): Promise<Relay | undefined> {
   try {
-    return await startRelay(address);
+    return await startRelay(address, failover);
   } catch (error) {
     const mayBeRays = option === undefined && !process.env.MOBULA_ADDRESS && address.startsWith("ray://");
     if (!mayBeRays || !(error instanceof MobulaError) || error.code === "PERMISSION_DENIED") throw error;
@@ -49,9 +49,13 @@ export async function joinRelay(relay: Relay, prepare: Prepare): Promise<Connect
   return { ...(await joinNode(relay.directory, prepare)), relay, ended: relay.close };
 }
 
-async function startRelay(address: string): Promise<Relay> {
+/** With `failover`, the relay gives up a broken connection within seconds. */
+async function startRelay(address: string, failover: boolean): Promise<Relay> {
   const program = findProgram();
-  const child = spawn(program, ["relay", address], { stdio: ["pipe", "pipe", "ignore"] });
+  const child = spawn(program, ["relay", address], {
+    env: { ...process.env, MOBULA_RELAY_FAILOVER: failover ? "1" : "" },
+    stdio: ["pipe", "pipe", "ignore"],
+  });
   const exit = new Promise<void>((resolve) => child.once("exit", () => resolve()).once("error", () => resolve()));
   const close = async () => {
     child.stdin.destroy();

@@ -18,6 +18,7 @@ import {
   HoldSchema,
   KillActorSchema,
   type Notice,
+  Notice_Drain,
   NoticeSchema,
   PutSchema,
   QuerySchema,
@@ -90,6 +91,10 @@ export class Session {
   readonly shared: SharedMemory;
   /** The relay of a remote driver. */
   readonly relay: Relay | undefined;
+  /** The owner of a driver's sessions. */
+  driver: { readonly current: Session; changed(session: Session): void } | undefined;
+  /** The latest step of the node's drain. */
+  drainStep = Notice_Drain.UNSPECIFIED;
   readonly #transfers: Transfers | undefined; // a remote driver uses it in place of shared memory
   readonly #connection: Connection;
   readonly #frames: Frames;
@@ -113,6 +118,8 @@ export class Session {
   #resolveClosed = () => {};
   #latest = 0; // number of the template that was used last
   #waiting = 0;
+  #puts = 0; // that are under way
+  #leaves = false; // whether `leave` waits for them
   #ids = 0;
   #sequence = 0;
   #query = 0n;
@@ -185,6 +192,8 @@ export class Session {
 
   /** Throws if no call can be submitted, because the session has closed or too many calls are queued. */
   admit(): void {
+    if (this.#ended?.code === "NODE_LOST")
+      throw new MobulaError("NODE_LOST", this.#ended.message, { execution: "not executed", hint: this.#ended.hint });
     this.check();
     this.#queue.check();
   }
@@ -262,6 +271,16 @@ export class Session {
 
   /** Creates an object, which the caller holds. It waits until the node has credit for it. */
   async put(packed: Packed, uses: readonly Entry[], options: WaitOptions): Promise<Entry> {
+    this.#puts++;
+    try {
+      return await this.#put(packed, uses, options);
+    } finally {
+      this.#puts--;
+      if (this.#leaves) this.leave();
+    }
+  }
+
+  async #put(packed: Packed, uses: readonly Entry[], options: WaitOptions): Promise<Entry> {
     this.check();
     const value = await this.encode(packed, options);
     const made = this.#newEntry();
@@ -346,14 +365,23 @@ export class Session {
   refer(id: Uint8Array, given = false): Entry {
     const key = keyOf(id, this.welcome.idRoot);
     const known = this.#objects.get(key);
-    if (known) {
-      known.holds++;
+    if (known) known.holds++;
+    if (known && !known.isExpected) {
       if (given) this.#sendRelease(id); // one hold at the node is enough
       return known;
     }
-    const entry = this.#hold(new Entry(new Uint8Array(id), key));
+    if (known) known.isExpected = false;
+    const entry = known ?? this.#hold(new Entry(new Uint8Array(id), key));
     if (!given) this.#frames.send(FrameKind.HOLD, toBinary(HoldSchema, create(HoldSchema, { objectIds: id })));
     return entry;
+  }
+
+  /** Returns and holds the entry of an object that the session is about to adopt. */
+  expect(id: Uint8Array): Entry {
+    const key = keyOf(id, this.welcome.idRoot);
+    const known = this.#objects.get(key);
+    if (known) known.holds++;
+    return known ?? this.#hold(Object.assign(new Entry(new Uint8Array(id), key), { isExpected: true }));
   }
 
   /** Drops a hold on the entry when `owner` is garbage collected. */
@@ -366,7 +394,8 @@ export class Session {
     if (--entry.holds > 0) return;
     this.#objects.delete(entry.key);
     entry.sink?.released?.();
-    this.#sendRelease(entry);
+    entry.successor?.session.release(entry.successor.entry);
+    if (!entry.isExpected) this.#sendRelease(entry);
   }
 
   /** Adds an id to the next batch of releases, which is sent in a microtask. */
@@ -518,7 +547,7 @@ export class Session {
         return this.#queries.get(reply.id)?.(reply);
       }
       case FrameKind.NOTICE:
-        return this.#listener.notice?.(fromBinary(NoticeSchema, payload));
+        return this.#onNotice(fromBinary(NoticeSchema, payload));
       case FrameKind.SEGMENT_GONE:
         return this.shared.forget(fromBinary(SegmentGoneSchema, payload).segment);
       case FrameKind.COLLECT:
@@ -545,6 +574,18 @@ export class Session {
         if (!this.#listener.work) throw new MobulaError("INTERNAL", `a frame of the unknown kind ${kind}`);
         return this.#listener.work(kind, payload);
     }
+  }
+
+  #onNotice(notice: Notice): void {
+    const { drain, alias } = notice;
+    if (drain) {
+      this.drainStep = drain;
+      this.driver?.changed(this);
+    } else if (alias.length > 0) {
+      const idAt = (at: number) => Buffer.concat([alias.subarray(at, at + 16)], ID_BYTES);
+      const entry = this.#objects.get(keyOf(idAt(0), this.welcome.idRoot));
+      if (entry) entry.aliasOf = idAt(16);
+    } else this.#listener.notice?.(notice);
   }
 
   #onResult(payload: Uint8Array): void {
@@ -575,6 +616,18 @@ export class Session {
     return this.#ended !== undefined;
   }
 
+  /** Why the session has closed. */
+  get failure(): MobulaError | undefined {
+    return this.#ended;
+  }
+
+  /** Tells a draining node that this session submits nothing more, once its puts have been sent. */
+  leave(): void {
+    this.#leaves = this.#puts > 0;
+    if (this.#leaves) return;
+    this.enqueue(FrameKind.QUERY, toBinary(QuerySchema, create(QuerySchema, { id: ++this.#query, kind: { case: "leave", value: true } })));
+  }
+
   /** Throws if the session has closed. */
   check(): void {
     if (this.#ended) throw this.#ended;
@@ -583,8 +636,8 @@ export class Session {
   #end(reason: string): void {
     const { nodePid } = this.welcome;
     const [peer, advice] = this.relay
-      ? [`${this.relay.address}, through the relay (pid ${nodePid}),`, "check that the cluster is running, and run the program again"]
-      : [`the node (pid ${nodePid})`, "its log says why; run the program again"];
+      ? [`${this.relay.address}, through the relay (pid ${nodePid}),`, "check that the cluster is running, and submit the work again"]
+      : [`the node (pid ${nodePid})`, "its log says why; submit the work again"];
     const [code, message, hint]: [ErrorCode, string, string] = this.#closing
       ? ["SESSION_CLOSED", "the session was closed by this program", "get the results that you need before you shut down"]
       : ["NODE_LOST", `the connection to ${peer} ended: ${reason}`, advice];
@@ -595,6 +648,7 @@ export class Session {
     this.shared.close();
     this.#resolveClosed();
     this.#listener.ended?.();
+    this.driver?.changed(this);
   }
 
   /** Closes the session gracefully, and stops the node if the session started it. Pending worker output arrives first. */

@@ -28,8 +28,7 @@ let fallback: { register(): void } | undefined;
 /** Loads OpenTelemetry if it is there. `ids` are said by all spans of this process. */
 export async function openTracing(ids: Readonly<Record<"node" | "job" | "worker", Uint8Array | undefined>>): Promise<void> {
   if (process.env.OTEL_SDK_DISABLED?.toLowerCase() === "true") return;
-  own = {};
-  for (const [name, id] of Object.entries(ids)) if (id) own[`mobula.${name}.id`] = Buffer.from(id).toString("hex");
+  identifySpans(ids);
   try {
     otel = await import("@opentelemetry/api");
   } catch {
@@ -41,6 +40,12 @@ export async function openTracing(ids: Readonly<Record<"node" | "job" | "worker"
   } catch (error) {
     process.emitWarning(`Mobula exports no spans by the OTEL_* variables: ${(error as Error).message}`);
   }
+}
+
+/** Sets the ids that later spans of this process carry. */
+export function identifySpans(ids: Readonly<Record<string, Uint8Array | undefined>>): void {
+  own = {};
+  for (const [name, id] of Object.entries(ids)) if (id) own[`mobula.${name}.id`] = Buffer.from(id).toString("hex");
 }
 
 function registered(): { readonly trace?: unknown } | undefined {

@@ -44,8 +44,9 @@ export class NodeProcess {
   readonly directory: string;
   readonly #binary: string;
   readonly #env: NodeJS.ProcessEnv;
-  readonly #child: ChildProcess;
-  readonly #exited: Promise<unknown>;
+  readonly #start: () => ChildProcess;
+  #child: ChildProcess;
+  #exited: Promise<unknown>;
 
   /** Starts a node, and does not wait for it. Other programs find it only by its directory, unless `env` has their XDG directories. */
   constructor(binary: string, args: readonly string[], { env, cwd, parent = tmpdir() }: NodeOptions = {}) {
@@ -53,11 +54,15 @@ export class NodeProcess {
     this.directory = join(home, "node");
     this.#binary = binary;
     this.#env = { ...process.env, XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, MOBULA_ADDRESS: "", RAY_ADDRESS: "", RAY_AUTH_TOKEN: "", ...env };
-    const log = openSync(`${this.directory}.log`, "w");
-    this.#child = spawn(binary, [...args, "--dir", this.directory], { env: this.#env, cwd, stdio: ["ignore", log, log] });
-    closeSync(log);
+    this.#start = () => {
+      const log = openSync(`${this.directory}.log`, "w");
+      const child = spawn(binary, [...args, "--dir", this.directory], { env: this.#env, cwd, stdio: ["ignore", log, log] });
+      closeSync(log);
+      child.unref();
+      return child;
+    };
+    this.#child = this.#start();
     this.#exited = once(this.#child, "exit");
-    this.#child.unref();
     process.once("exit", () => {
       this.#child.kill("SIGKILL");
       if (process.exitCode) console.error(`The log of the node in ${this.directory}:\n${this.log().slice(-REPORTED_CHARACTERS)}`);
@@ -80,6 +85,13 @@ export class NodeProcess {
       return this.log().includes("Mobula is ready");
     });
     return this;
+  }
+
+  /** Starts a node that has exited again in its directory, and waits until it is ready. */
+  restart(): Promise<this> {
+    this.#child = this.#start();
+    this.#exited = once(this.#child, "exit");
+    return this.ready();
   }
 
   /** Returns the arguments with which another node joins this node's cluster. */
