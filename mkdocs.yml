@@ -128,6 +128,7 @@ nav:
       - long-jobs.md
       - sharing.md
       - remote-drivers.md
+      - services.md
       - dashboard.md
       - tracing.md
   - Deploy:
