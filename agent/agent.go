@@ -384,6 +384,8 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	if a.cluster != nil {
 		a.cluster.Configure(&cfg)
+	} else if durable, ok := a.control.(configurer); ok {
+		durable.Configure(&cfg)
 	}
 	cfg.CollectHandles = true
 	cfg.CheckMachine = newMachineCheck(a.cfg.Dir, spillDir).problems

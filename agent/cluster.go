@@ -84,6 +84,11 @@ type ControlPlane interface {
 	Close() error
 }
 
+// configurer is a ControlPlane that also gives the node manager what only a durable node needs.
+type configurer interface {
+	Configure(*service.Config)
+}
+
 // openAlone opens the control plane of a standalone node.
 func openAlone(ctx context.Context, host Host) (ControlPlane, error) {
 	if open := host.Config.Alone; open != nil {

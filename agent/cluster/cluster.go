@@ -38,6 +38,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/internal/registry"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -273,6 +274,7 @@ func (c *cluster) Configure(cfg *service.Config) {
 	labels[lease.Label], cfg.ExtraLease = c.lease.String(), c.lease-lease.Shortest
 	cfg.Network, cfg.NetworkAddress, cfg.Labels = c, c.address, labels
 	cfg.ClusterID, cfg.HeartbeatInterval = c.identity.ClusterID(), heartbeatInterval
+	cfg.Archiver = artifact.Tar{}
 }
 
 // Dial implements service.Network.

@@ -13,6 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/service"
 )
 
 // MaxShards is the maximum number of shards in a control plane.
@@ -27,8 +29,14 @@ func OpenAlone(ctx context.Context, host agent.Host) (agent.ControlPlane, error)
 	if err != nil {
 		return nil, err // a nil pointer in an interface would not be nil
 	}
-	return s, nil
+	return standalone{s}, nil
 }
+
+// standalone is the control plane of a durable node without peers.
+type standalone struct{ agent.ControlPlane }
+
+// Configure lets the node manager store the working directories of detached actors.
+func (standalone) Configure(cfg *service.Config) { cfg.Archiver = artifact.Tar{} }
 
 func replicaConfig(host agent.Host) replica.Config {
 	cfg := replica.Config{Config: host.Control, Shards: host.Config.Shards}

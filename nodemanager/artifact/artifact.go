@@ -49,6 +49,8 @@ type Config struct {
 	ProgramBytes int64
 	// Connect returns a client for the node at an address. The cache closes the client.
 	Connect func(node id.Node, address string) Peer
+	// Archiver is needed to exchange and store snapshots.
+	Archiver Archiver
 	// Logger receives warnings.
 	Logger *slog.Logger
 }
@@ -59,6 +61,7 @@ type Cache struct {
 	connect  func(id.Node, string) Peer
 	log      *slog.Logger
 	programs programCache
+	archiver Archiver
 	archives archiveCache
 
 	retention retention
@@ -67,7 +70,7 @@ type Cache struct {
 // New returns a cache without programs. It uses the snapshots that the node's directory already has.
 func New(cfg Config) *Cache {
 	return &Cache{
-		dir: filepath.Join(cfg.NodeDir, "runtime"), connect: cfg.Connect, log: cfg.Logger,
+		dir: filepath.Join(cfg.NodeDir, "runtime"), connect: cfg.Connect, log: cfg.Logger, archiver: cfg.Archiver,
 		programs:  programCache{capacity: cmp.Or(cfg.ProgramBytes, 1<<30)},
 		retention: retention{pins: make(map[id.Job][]string), released: make(map[string]time.Time)},
 	}

@@ -81,7 +81,7 @@ const (
 
 func TestASnapshotIsCopiedToAnotherNodeOnce(t *testing.T) {
 	t.Parallel()
-	owner, c := New(Config{NodeDir: t.TempDir()}), New(Config{NodeDir: t.TempDir()})
+	owner, c := New(Config{NodeDir: t.TempDir(), Archiver: Tar{}}), New(Config{NodeDir: t.TempDir(), Archiver: Tar{}})
 	app := filepath.Join(owner.dir, snapshotName, "app")
 	if err := errors.Join(os.MkdirAll(app, 0o700), os.WriteFile(filepath.Join(app, "main.py"), []byte("pass"), 0o600)); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestASnapshotThatCannotBeUnpackedStaysMissing(t *testing.T) {
 	if err := errors.Join(w.WriteHeader(&tar.Header{Name: "a"}), w.WriteHeader(&tar.Header{Name: "../b"}), w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	c := New(Config{NodeDir: t.TempDir()})
+	c := New(Config{NodeDir: t.TempDir(), Archiver: Tar{}})
 	if err := c.FetchSnapshots(t.Context(), &fakePeer{content: archive.Bytes()}, environment); err == nil {
 		t.Error("a file outside the snapshot was accepted")
 	}

@@ -27,7 +27,7 @@ func SnapshotsOf(environment string) []string {
 
 // Archive returns the archive of a snapshot. It fails if the archive is larger than limit bytes.
 func (c *Cache) Archive(name string, limit int64) ([]byte, error) {
-	f, err := pack(filepath.Join(c.dir, name))
+	f, err := c.pack(filepath.Join(c.dir, name))
 	if err != nil {
 		return nil, err
 	}
@@ -37,11 +37,6 @@ func (c *Cache) Archive(name string, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("it is larger than %d MiB", limit>>20)
 	}
 	return archive, err
-}
-
-// Unarchive creates a snapshot from the result of Archive.
-func (c *Cache) Unarchive(name string, archive []byte) error {
-	return unpackSnapshot(c.dir, name, archive)
 }
 
 // keptDir returns the directory of the kept programs.

@@ -1,14 +1,11 @@
 package artifact
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -103,19 +100,22 @@ func (c *Cache) FetchSnapshots(ctx context.Context, from Peer, environment strin
 		if err != nil {
 			return fmt.Errorf("copy %s from the driver's node: %w", name, err)
 		}
-		if err := unpackSnapshot(c.dir, name, archive); err != nil {
+		if err := c.Unarchive(name, archive); err != nil {
 			return fmt.Errorf("unpack %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// unpackSnapshot creates a snapshot from an archive, atomically. Concurrent calls for the same snapshot all succeed.
-func unpackSnapshot(dir, name string, archive []byte) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+// Unarchive creates a snapshot from an archive, atomically. Concurrent calls for the same snapshot all succeed.
+func (c *Cache) Unarchive(name string, archive []byte) error {
+	if c.archiver == nil {
+		return errNoArchiver
+	}
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
-	work, err := os.MkdirTemp(dir, ".new-")
+	work, err := os.MkdirTemp(c.dir, ".new-")
 	if err != nil {
 		return err
 	}
@@ -124,55 +124,17 @@ func unpackSnapshot(dir, name string, archive []byte) error {
 	if err != nil {
 		return err
 	}
-	err = unpack(root, tar.NewReader(bytes.NewReader(archive)))
+	err = c.archiver.Unpack(root, bytes.NewReader(archive))
 	if err := errors.Join(err, root.Close()); err != nil {
 		return err
 	}
-	target := filepath.Join(dir, name)
+	target := filepath.Join(c.dir, name)
 	if err := os.Rename(work, target); err != nil {
 		if _, statErr := os.Stat(target); statErr != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// unpack extracts an archive below root. It fails if an entry points outside root.
-func unpack(root *os.Root, archive *tar.Reader) error {
-	for {
-		h, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		switch h.Typeflag {
-		case tar.TypeDir:
-			err = root.MkdirAll(h.Name, 0o700)
-		case tar.TypeSymlink:
-			err = root.Symlink(h.Linkname, h.Name)
-		case tar.TypeReg:
-			err = writeFile(root, h, archive)
-		default:
-			err = fmt.Errorf("%s is neither a file nor a directory", h.Name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-func writeFile(root *os.Root, h *tar.Header, content io.Reader) error {
-	if err := root.MkdirAll(path.Dir(h.Name), 0o700); err != nil {
-		return err
-	}
-	f, err := root.OpenFile(h.Name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fs.FileMode(h.Mode).Perm()|0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, content)
-	return errors.Join(err, f.Close())
 }
 
 // archiveCache holds the tar archives of snapshots that other nodes fetch. It keeps each for a while, because nodes read an archive in parts.
@@ -192,7 +154,7 @@ func (c *Cache) OpenSnapshot(key transfer.Key) (transfer.Source, error) {
 	f := a.files[key]
 	if f == nil {
 		var err error
-		if f, err = pack(filepath.Join(c.dir, hex.EncodeToString(key.ID[:16]))); err != nil {
+		if f, err = c.pack(filepath.Join(c.dir, hex.EncodeToString(key.ID[:16]))); err != nil {
 			return transfer.Source{}, errors.Join(transfer.ErrGone, err)
 		}
 		if a.files == nil {
@@ -213,13 +175,15 @@ func (c *Cache) OpenSnapshot(key transfer.Key) (transfer.Source, error) {
 }
 
 // pack writes a directory to an unlinked tar file. The garbage collector closes the file when nothing refers to it.
-func pack(dir string) (*os.File, error) {
+func (c *Cache) pack(dir string) (*os.File, error) {
+	if c.archiver == nil {
+		return nil, errNoArchiver
+	}
 	f, err := os.CreateTemp(filepath.Dir(dir), ".archive-")
 	if err != nil {
 		return nil, err
 	}
-	w := tar.NewWriter(f)
-	err = errors.Join(w.AddFS(os.DirFS(dir)), w.Close(), os.Remove(f.Name()))
+	err = errors.Join(c.archiver.Pack(f, dir), os.Remove(f.Name()))
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
@@ -55,6 +56,7 @@ func open(t testing.TB, change ...func(*Config)) *world {
 		c(&cfg)
 	}
 	var err error
+	cfg.Archiver = artifact.Tar{}
 	w.n, err = newNode(cfg, func(n *Node) (processes, error) {
 		checkAfterEvents(t, n)
 		w.procs.serve(n)

@@ -20,7 +20,10 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, nodeLock{n.loop}, n.log)
 	n.status = &nodeStatus{shared: n.shared, reserved: make(chan struct{}, 1), recorder: n.recorder}
 	n.fanout = stateapi.NewPeers(n.ctx, n.id, n.stateDialer(), n.limits.peer, n.recorder, nodeLock{n.loop})
-	n.artifacts = artifact.New(artifact.Config{NodeDir: n.directory(), Logger: n.log, Connect: func(node id.Node, address string) artifact.Peer { return n.transferClient(node, address) }})
+	n.artifacts = artifact.New(artifact.Config{
+		NodeDir: n.directory(), Logger: n.log, Archiver: n.cfg.Archiver,
+		Connect: func(node id.Node, address string) artifact.Peer { return n.transferClient(node, address) },
+	})
 	n.running = new(runningTasks)
 	n.history = newTaskHistory(n.loop, n.running)
 	n.activity = newActivityRecorder(n.shared, n.loop, n.running, n.history)
