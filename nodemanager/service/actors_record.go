@@ -92,11 +92,14 @@ func (ab *actorTable) recordAlive(a *actor) {
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
 		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
 	}}}
-	if !ab.isDurable(a) {
+	switch {
+	case ab.isDurable(a):
+		ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDurable(a, r) })
+	case a.detached():
+		ab.recorder.Record(c, nil) // Without this record, the actor would be marked dead together with its owner's node.
+	default:
 		ab.note(a, c)
-		return
 	}
-	ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDurable(a, r) })
 }
 
 // recordDeath records the end of an actor's incarnation. final says that no restart follows.

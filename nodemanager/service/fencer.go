@@ -98,8 +98,10 @@ func (fe *fencer) begin(l *link) *linkFence {
 	}
 	f, name := &linkFence{complete: make(chan struct{})}, fmt.Sprintf("%v/%x", l.node, l.id)
 	l.fence = f
+	key := &fenceKey{name: name}
+	fe.write(l, key, false) // Whoever reads that a detached actor of the link is dead then also finds the fence, until it is complete.
 	fe.loop.goBackground(func() {
-		if !fe.awaitPeer(fe.ctx, l, name) {
+		if !fe.awaitPeer(fe.ctx, l, key) {
 			return
 		}
 		fe.loop.locked(func() {
@@ -133,9 +135,8 @@ func (fe *fencer) await(ctx context.Context, l *link) error {
 	}
 }
 
-// awaitPeer writes the key of a fence, and waits until the fence is complete. It returns false if ctx ends first.
-func (fe *fencer) awaitPeer(ctx context.Context, l *link, name string) bool {
-	key := &fenceKey{name: name}
+// awaitPeer repeats a failed write of the key, and waits until the fence is complete. It returns false if ctx ends first.
+func (fe *fencer) awaitPeer(ctx context.Context, l *link, key *fenceKey) bool {
 	for retry := backoff.New(fencePause, fencePauseMax); ; {
 		var seen fenceKey
 		fe.loop.locked(func() { seen = *key })
@@ -143,7 +144,7 @@ func (fe *fencer) awaitPeer(ctx context.Context, l *link, name string) bool {
 			useReserve := seen.refusals > 0 && fe.serversHaveReserve(ctx)
 			fe.loop.locked(func() { fe.write(l, key, useReserve) })
 		}
-		if seen.written && fe.isConfirmed(ctx, name) || fe.isDead(ctx, l) {
+		if seen.written && fe.isConfirmed(ctx, seen.name) || fe.isDead(ctx, l) {
 			return true
 		}
 		if !retry.Wait(ctx) {
