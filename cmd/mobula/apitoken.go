@@ -15,7 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/services/httpapi"
 )
 
-const apiTokenHelp = `Manage the tokens of a node's HTTP API. A client sends such a token as RAY_AUTH_TOKEN, in place of the
+const apiTokenHelp = `Manage the tokens of the cluster's HTTP API. A client sends such a token as RAY_AUTH_TOKEN, in place of the
 cluster's secret. The token expires, and admits no node to the cluster.
 
 A token with the role "read" sees state and logs. A token with the role "submit" also starts and

@@ -48,7 +48,7 @@ func newBackup() *cobra.Command {
 
 func newRestore() *cobra.Command {
 	cmd := &cobra.Command{Use: "restore FILE", Short: "Create a node directory from a backup", Long: restoreHelp, Args: cobra.ExactArgs(1)}
-	restart := cmd.Flags().Bool("restart-detached", false, "restart the detached actors and placement groups of the old cluster")
+	restart := cmd.Flags().Bool("restart-detached", false, "restart the detached actors, placement groups and submissions of the old cluster")
 	return inDirectory(cmd, func(dir string, args []string) error {
 		f, err := os.Open(args[0])
 		if err != nil {

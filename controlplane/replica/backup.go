@@ -113,14 +113,16 @@ func CheckBackup(backup io.Reader) (*BackupInfo, error) {
 
 // Restore prepares an absent or empty directory as the only server of a new cluster, with the data from a backup. The backup may be from an
 // older version. The old cluster may still be running, so its nodes, jobs and actors are recorded as ended, and the new cluster starts none
-// of its detached actors and placement groups.
+// of its detached actors, placement groups and submissions. API tokens are left out, because they may have been revoked since.
 func Restore(dir string, backup io.Reader) (*BackupInfo, error) {
-	return restore(dir, backup, keyspace.Fences, keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups)
+	return restore(dir, backup, keyspace.Fences, keyspace.APITokens, keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups,
+		keyspace.SubmissionOrigin, keyspace.SubmissionPackages)
 }
 
-// RestoreWithDetached is like Restore, but the new cluster restarts the durable actors and reserves the detached placement groups.
+// RestoreWithDetached is like Restore, but the new cluster restarts the durable actors, reserves the detached placement groups,
+// and takes over the unfinished submissions.
 func RestoreWithDetached(dir string, backup io.Reader) (*BackupInfo, error) {
-	return restore(dir, backup, keyspace.Fences)
+	return restore(dir, backup, keyspace.Fences, keyspace.APITokens)
 }
 
 // restore restores a backup without the keys of some namespaces.

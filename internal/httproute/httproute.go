@@ -92,13 +92,17 @@ type Host struct {
 	Routes http.Handler
 }
 
-// Issuer creates tokens that are kept only in memory. Its methods may be called from any goroutine.
+// Issuer creates tokens that do not expire. Its methods may be called from any goroutine.
 type Issuer interface {
-	// Issue returns a token that is valid until it is revoked or the node stops. The note says what it is for, and appears in the list of
-	// tokens. Issue fails if too many such tokens exist.
+	// Issue returns a token that is valid on this node, until it is released or the node stops. The note says what it is for, and appears
+	// in the list of tokens. Issue fails if too many such tokens exist.
 	Issue(role Role, note string) (id, secret string, err error)
-	// Release revokes a token that Issue has returned. It may be repeated.
+	// Release revokes a token that Issue has returned, unless it is shared. It may be repeated.
 	Release(id string)
+	// Share makes a token that Issue has returned valid on all nodes, until Revoke is called on any of them. It may be repeated.
+	Share(ctx context.Context, id string) error
+	// Revoke revokes a token, if it exists.
+	Revoke(ctx context.Context, id string) error
 }
 
 // Caller is the sender of a request.

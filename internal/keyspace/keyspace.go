@@ -21,6 +21,12 @@ const (
 	JoinTokens = "mobula.dev/join-tokens"
 	// Submissions has the record of each submission, under its id.
 	Submissions = "mobula.dev/submissions"
+	// SubmissionPackages has the uploaded packages of the unfinished submissions that another node can take over.
+	SubmissionPackages = "mobula.dev/submission-packages"
+	// SubmissionOrigin has one key, which is older than the submissions that this cluster may take over.
+	SubmissionOrigin = "mobula.dev/submission-origin"
+	// APITokens has the tokens of the HTTP API, under the hashes of their secrets.
+	APITokens = "mobula.dev/api-tokens"
 	// AutoscalerStatus has the latest report of the autoscaler, a mobulav1.AutoscalerStatus.
 	AutoscalerStatus = "mobula.dev/autoscaler-status"
 	// Autoscaler has the users' request for resources, which clients may write.
@@ -36,7 +42,8 @@ func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Pre
 // IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.
 func IsInternal(namespace string) bool {
 	switch namespace {
-	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions, AutoscalerStatus:
+	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions, SubmissionPackages, SubmissionOrigin,
+		APITokens, AutoscalerStatus:
 		return true
 	default:
 		return false

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -59,12 +60,12 @@ func (r *refusal) write(w http.ResponseWriter) {
 // The cookie may hold a token, as it does in Ray. The cookies that are set here instead hold the id of a token and a signature. So a browser
 // never stores the cluster's secret, and a cookie is worthless once its token is revoked or the node restarts.
 type authenticator struct {
-	tokens   *tokenStore
+	tokens   *clusterTokens
 	disabled bool
 	key      []byte // signs the cookies
 }
 
-func newAuthenticator(tokens *tokenStore, disabled bool) *authenticator {
+func newAuthenticator(tokens *clusterTokens, disabled bool) *authenticator {
 	return &authenticator{tokens: tokens, disabled: disabled, key: []byte(rand.Text())}
 }
 
@@ -83,11 +84,12 @@ func (a *authenticator) identify(r *http.Request) identity {
 // findToken looks in every place for a token. A proxy may add its own Authorization header, so a wrong token does not hide a right one.
 func (a *authenticator) findToken(r *http.Request) identity {
 	refused := &refusal{http.StatusUnauthorized, `Unauthorized: the request has no token. Set RAY_AUTH_TOKEN, or send "Authorization: Bearer TOKEN".`}
-	usable := func(e *entry) bool {
+	usable := func(e *entry, err error) bool {
 		switch {
+		case err != nil:
+			refused = &refusal{http.StatusServiceUnavailable, "Service Unavailable: the token cannot be checked, because the control plane does not answer."}
 		case e == nil:
-			refused = &refusal{http.StatusForbidden, "Forbidden: the token does not belong to this cluster, or it was revoked. " +
-				`A token from "mobula api-token create" is valid only at the node that created it.`}
+			refused = &refusal{http.StatusForbidden, "Forbidden: the token does not belong to this cluster, or it was revoked."}
 		case e.expired():
 			refused = &refusal{http.StatusForbidden, fmt.Sprintf("Forbidden: the token %s expired at %s.", e.ID, e.Expires.Format(time.RFC3339))}
 		}
@@ -95,13 +97,13 @@ func (a *authenticator) findToken(r *http.Request) identity {
 	}
 	for _, name := range []string{"Authorization", "X-Ray-Authorization"} {
 		if value := r.Header.Get(name); value != "" {
-			if e := a.bearer(value); usable(e) {
+			if e, err := a.bearer(r.Context(), value); usable(e, err) {
 				return identity{Caller: e.caller(), token: e, inHeader: true, scope: everywhere}
 			}
 		}
 	}
 	for _, cookie := range r.CookiesNamed(cookieName) {
-		if e, scope := a.readCookie(cookie.Value); usable(e) {
+		if e, scope, err := a.readCookie(r.Context(), cookie.Value); usable(e, err) {
 			return identity{Caller: e.caller(), token: e, scope: scope}
 		}
 	}
@@ -113,29 +115,29 @@ func (e *entry) caller() httproute.Caller {
 }
 
 // bearer returns the token in the value of a header, or nil.
-func (a *authenticator) bearer(value string) *entry {
+func (a *authenticator) bearer(ctx context.Context, value string) (*entry, error) {
 	scheme, secret, _ := strings.Cut(value, " ")
 	if !strings.EqualFold(scheme, "Bearer") {
-		return nil
+		return nil, nil
 	}
-	return a.tokens.withSecret(strings.TrimSpace(secret))
+	return a.tokens.find(ctx, strings.TrimSpace(secret))
 }
 
 // readCookie returns the token that a cookie holds or stands for, or nil.
-func (a *authenticator) readCookie(value string) (*entry, cookieScope) {
-	if e := a.tokens.withSecret(value); e != nil {
-		return e, everywhere
+func (a *authenticator) readCookie(ctx context.Context, value string) (*entry, cookieScope, error) {
+	if e, err := a.tokens.find(ctx, value); e != nil || err != nil {
+		return e, everywhere, err
 	}
 	parts := strings.Split(value, ".")
 	if len(parts) != 4 {
-		return nil, ""
+		return nil, "", nil
 	}
 	id, scope := parts[0], cookieScope(parts[1])
 	expires, err := strconv.ParseInt(parts[2], 10, 64)
 	if err != nil || expires <= time.Now().Unix() || !hmac.Equal([]byte(value), []byte(a.cookieValue(id, scope, expires))) {
-		return nil, ""
+		return nil, "", nil
 	}
-	return a.tokens.withID(id), scope
+	return a.tokens.withID(id), scope, nil
 }
 
 func (a *authenticator) cookieValue(id string, scope cookieScope, expiresUnix int64) string {

@@ -59,7 +59,7 @@ type server struct {
 	router  *router     // nil if the port is not served
 	pages   io.Closer   // the dashboard, which owns the port
 	drivers *driverPort // nil if there is no further port for remote drivers
-	closers []io.Closer // the health port and the services
+	closers []io.Closer // the health port, the tokens and the services
 }
 
 func (s *server) open(openPages OpenPages, services []httproute.Open, settings dashboardconfig.Settings) error {
@@ -100,10 +100,11 @@ func (s *server) open(openPages OpenPages, services []httproute.Open, settings d
 
 // mount starts the services, and publishes the access to them.
 func (s *server) mount(pages httproute.Pages, services []httproute.Open, access httproute.Access, config *tls.Config, allAddresses bool) error {
-	tokens, err := openTokens(filepath.Join(s.node.Dir, tokensFile))
+	tokens, err := openTokens(filepath.Join(s.node.Dir, tokensFile), s.node.Control)
 	if err != nil {
 		return err
 	}
+	s.closers = append(s.closers, tokens)
 	access.URL, access.Token = pages.URL(), newSecret()
 	tokens.addFixed(nodeTokenID, access.Token)
 	if s.cfg.ClusterToken != "" {

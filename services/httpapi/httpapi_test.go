@@ -29,7 +29,10 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/httproute"
+	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/internal/keystore"
 	"github.com/mobula-dev/mobula/services/dashboard"
+	"github.com/mobula-dev/mobula/tests/framework/directcontrol"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
@@ -45,6 +48,7 @@ type testNode struct {
 	access     httproute.Access
 	host       httproute.Host
 	close      func() error
+	control    *directcontrol.Client
 	leaderless atomic.Bool
 
 	mu  sync.Mutex
@@ -94,12 +98,27 @@ func (*testNode) Close() error { return nil }
 
 func tryOpen(t *testing.T, dir string, cfg Config, settings dashboardconfig.Settings) (*testNode, error) {
 	t.Helper()
-	n := &testNode{t: t, dir: dir}
+	return tryJoin(t, directcontrol.New(t), dir, cfg, settings)
+}
+
+// join opens a port in the cluster of n.
+func (n *testNode) join(dir string) *testNode {
+	n.t.Helper()
+	other, err := tryJoin(n.t, n.control, dir, Config{}, dashboardconfig.Settings{Serve: true})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return other
+}
+
+func tryJoin(t *testing.T, control *directcontrol.Client, dir string, cfg Config, settings dashboardconfig.Settings) (*testNode, error) {
+	t.Helper()
+	n := &testNode{t: t, dir: dir, control: control}
 	service := func(host httproute.Host) (httproute.Service, error) {
 		n.host = host
 		return n, nil
 	}
-	node := dashboardconfig.Node{Dir: dir, Conn: n, Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(n, nil))}
+	node := dashboardconfig.Node{Dir: dir, Conn: n, Control: control, Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(n, nil))}
 	closer, err := cfg.Opener(dashboard.OpenBehind, []httproute.Open{service})(settings, node)
 	if err != nil {
 		return nil, err
@@ -271,17 +290,20 @@ func TestTokensAndTheirRevocationSurviveARestart(t *testing.T) {
 	kept, revoked := n.create(httproute.Read), n.create(httproute.Submit)
 	n.revoke(revoked.ID)
 	n.want(403, "revoked", "GET /api/things", bearer(revoked.Secret))
-	for _, name := range []string{tokensFile, httproute.AccessFile} {
-		path := filepath.Join(n.dir, name)
-		text, err := os.ReadFile(path)
-		if info, _ := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 || bytes.Contains(text, []byte(kept.Secret)) || bytes.Contains(text, []byte(clusterSecret)) {
-			t.Errorf("%s: %v, %v, %s", name, err, info, text)
-		}
+	path := filepath.Join(n.dir, httproute.AccessFile)
+	text, err := os.ReadFile(path)
+	keys, errKeys := keystore.New(n.control, keyspace.APITokens).List(t.Context())
+	if errKeys != nil || len(keys) != 1 {
+		t.Fatalf("the keys are %v, %v", keys, errKeys)
+	}
+	text = fmt.Append(text, keys[0])
+	if info, _ := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 || bytes.Contains(text, []byte(kept.Secret)) || bytes.Contains(text, []byte(clusterSecret)) {
+		t.Errorf("%v, %v, %s", err, info, text)
 	}
 	if err := n.close(); err != nil {
 		t.Fatal(err)
 	}
-	again := openIn(t, n.dir, Config{})
+	again := n.join(n.dir)
 	again.want(200, kept.ID+" as read", "GET /api/things", bearer(kept.Secret))
 	for _, secret := range []string{revoked.Secret, n.access.Token, clusterSecret} {
 		again.want(403, "", "GET /api/things", bearer(secret))

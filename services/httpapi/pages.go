@@ -59,7 +59,7 @@ func (p *pageLogins) logIn(w http.ResponseWriter, r *http.Request) *http.Request
 		Code string `json:"code"`
 	}
 	if json.Unmarshal(start, &login) == nil && p.AllowsHost(r.Host) && !p.FromOtherOrigin(r) {
-		if token := p.auth.tokens.withSecret(strings.TrimSpace(login.Code)); token != nil && !token.expired() {
+		if token, _ := p.auth.tokens.find(r.Context(), strings.TrimSpace(login.Code)); token != nil && !token.expired() {
 			p.auth.setCookie(w, r, token, pagesOnly)
 			r = p.as(r, token.Role)
 			r.Method, r.URL.Path, r.URL.RawPath = http.MethodGet, "/api/session", ""

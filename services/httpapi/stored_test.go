@@ -20,11 +20,11 @@ func TestStoredTokensOfCommit70f1692KeepEveryField(t *testing.T) {
 		if err := errors.Join(err, os.WriteFile(path, sample, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		store, err := openTokens(path)
+		store, err := readTokenFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		encoded, err := json.Marshal(store.created())
+		encoded, err := json.Marshal(store.Tokens)
 		var got, want struct{ Tokens []any }
 		if err := errors.Join(err, json.Unmarshal(encoded, &got.Tokens), json.Unmarshal(sample, &want)); err != nil {
 			t.Fatal(err)

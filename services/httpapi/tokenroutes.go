@@ -52,11 +52,11 @@ type CreatedToken struct {
 
 // tokenAPI answers the requests that manage tokens.
 type tokenAPI struct {
-	tokens *tokenStore
+	tokens *clusterTokens
 	log    *slog.Logger
 }
 
-func tokenRoutes(tokens *tokenStore, log *slog.Logger) []httproute.Route {
+func tokenRoutes(tokens *clusterTokens, log *slog.Logger) []httproute.Route {
 	a := tokenAPI{tokens, log}
 	return []httproute.Route{
 		{Pattern: "POST /api/tokens", Role: httproute.Write, Handler: a.create},
@@ -79,7 +79,7 @@ func (a tokenAPI) create(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	token, secret, err := a.tokens.create(request.Role, request.Note, time.Duration(request.LifetimeSeconds*float64(time.Second)))
+	token, secret, err := a.tokens.create(r.Context(), request.Role, request.Note, time.Duration(request.LifetimeSeconds*float64(time.Second)))
 	if err != nil {
 		writeTokenError(w, err)
 		return
@@ -88,7 +88,11 @@ func (a tokenAPI) create(w http.ResponseWriter, r *http.Request) {
 	httproute.WriteJSON(w, http.StatusOK, CreatedToken{token, secret})
 }
 
-func (a tokenAPI) list(w http.ResponseWriter, _ *http.Request) {
+func (a tokenAPI) list(w http.ResponseWriter, r *http.Request) {
+	if err := a.tokens.refresh(r.Context()); err != nil {
+		writeTokenError(w, err)
+		return
+	}
 	var tokens []Token
 	for _, t := range a.tokens.all() {
 		if !t.expired() {
@@ -99,13 +103,13 @@ func (a tokenAPI) list(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (a tokenAPI) revoke(w http.ResponseWriter, r *http.Request) {
-	if err := a.tokens.revoke(r.PathValue("id")); err != nil {
+	if err := a.tokens.revokeExisting(r.Context(), r.PathValue("id")); err != nil {
 		writeTokenError(w, err)
 	}
 }
 
 func writeTokenError(w http.ResponseWriter, err error) {
-	status := http.StatusInternalServerError
+	status := http.StatusServiceUnavailable
 	switch {
 	case errors.Is(err, errNoSuchToken):
 		status = http.StatusNotFound

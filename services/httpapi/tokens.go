@@ -8,8 +8,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -20,9 +18,8 @@ import (
 )
 
 const (
-	// tokensFile is the file in a node's directory that keeps the created tokens across restarts. It has their hashes, not their secrets.
-	tokensFile    = "http-tokens.json"
-	tokensVersion = 1
+	// secretPrefix begins the secrets that nodes create.
+	secretPrefix = "mobula_"
 	// createdMax limits the tokens that users create, and issuedMax the tokens that services issue. Further requests are refused.
 	createdMax, issuedMax = 1000, 100_000
 )
@@ -38,7 +35,7 @@ const (
 var (
 	errNoSuchToken   = errors.New("there is no such token")
 	errFixedToken    = errors.New("this token is valid as long as the node runs, and cannot be revoked")
-	errTooManyTokens = errors.New("the node has too many tokens")
+	errTooManyTokens = errors.New("there are too many tokens")
 )
 
 // Token describes a token, without its secret.
@@ -57,16 +54,10 @@ type Token struct {
 
 func (t Token) expired() bool { return !t.Expires.IsZero() && !t.Expires.After(time.Now()) }
 
-// storedToken is a token as the file has it.
+// storedToken is a token with the hash of its secret.
 type storedToken struct {
 	Token
 	Hash string `json:"sha256"`
-}
-
-// storedTokens is the content of the file.
-type storedTokens struct {
-	Version int           `json:"version"`
-	Tokens  []storedToken `json:"tokens"`
 }
 
 // entry is a token in a store. Its fields do not change.
@@ -76,15 +67,12 @@ type entry struct {
 	revoke context.CancelFunc
 }
 
-// tokenStore has the tokens of one port. Its methods may be called from any goroutine.
+// tokenStore has the tokens that one port accepts, in memory. Its methods may be called from any goroutine.
 type tokenStore struct {
-	path string
-
-	saving sync.Mutex // is held while the created tokens change, and is locked before mu
-
 	mu     sync.Mutex // guards the maps
 	byID   map[string]*entry
 	byHash map[string]*entry
+	shared map[string]bool // the ids of the tokens that are copies from the control plane
 }
 
 // hashOf returns the hash of a secret. The time of a lookup by hash reveals nothing about the secrets.
@@ -94,7 +82,7 @@ func hashOf(secret string) string {
 }
 
 // newSecret returns a random secret. Its prefix lets people and scanners recognize it.
-func newSecret() string { return "mobula_" + rand.Text() }
+func newSecret() string { return secretPrefix + rand.Text() }
 
 func newToken(role httproute.Role, note string) (_ storedToken, secret string) {
 	secret = newSecret()
@@ -102,35 +90,48 @@ func newToken(role httproute.Role, note string) (_ storedToken, secret string) {
 	return storedToken{token, hashOf(secret)}, secret
 }
 
-// openTokens returns a store with the tokens in a file, which may be missing.
-func openTokens(path string) (*tokenStore, error) {
-	s := &tokenStore{path: path, byID: make(map[string]*entry), byHash: make(map[string]*entry)}
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, nil
-	}
-	var stored storedTokens
-	if err == nil {
-		err = json.Unmarshal(text, &stored)
-	}
-	if err == nil && stored.Version != tokensVersion {
-		err = fmt.Errorf("the file has version %d, but this program reads version %d", stored.Version, tokensVersion)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the tokens in %s (deleting the file revokes them all): %w", path, err)
-	}
-	for _, t := range stored.Tokens {
-		s.add(t)
-	}
-	return s, nil
+func newTokenStore() *tokenStore {
+	return &tokenStore{byID: make(map[string]*entry), byHash: make(map[string]*entry), shared: make(map[string]bool)}
 }
 
 func (s *tokenStore) add(t storedToken) {
-	e := &entry{storedToken: t}
-	e.valid, e.revoke = context.WithCancel(context.Background())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.insert(t)
+}
+
+// insert adds a token. The caller holds mu.
+func (s *tokenStore) insert(t storedToken) {
+	e := &entry{storedToken: t}
+	e.valid, e.revoke = context.WithCancel(context.Background())
 	s.byID[t.ID], s.byHash[t.Hash] = e, e
+}
+
+// remove removes a token, if it exists, and cancels its requests. The caller holds mu.
+func (s *tokenStore) remove(id string) {
+	if e := s.byID[id]; e != nil {
+		delete(s.byID, id)
+		delete(s.byHash, e.Hash)
+		e.revoke() // The requests are canceled on goroutines of their own.
+	}
+}
+
+// setShared replaces the copies of the cluster's tokens.
+func (s *tokenStore) setShared(tokens []storedToken) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.shared
+	s.shared = make(map[string]bool)
+	for _, t := range tokens {
+		if s.byID[t.ID] == nil {
+			s.insert(t)
+		}
+		s.shared[t.ID] = true
+		delete(before, t.ID)
+	}
+	for id := range before {
+		s.remove(id)
+	}
 }
 
 // addFixed adds a token that has the role Write and cannot be revoked.
@@ -165,59 +166,6 @@ func (s *tokenStore) all() []storedToken {
 	return tokens
 }
 
-// created returns the tokens that belong in the file, and forgets those that have expired. The caller holds saving.
-func (s *tokenStore) created() []storedToken {
-	return slices.DeleteFunc(s.all(), func(t storedToken) bool {
-		if t.expired() {
-			s.Release(t.ID)
-			return true
-		}
-		return t.Expires.IsZero()
-	})
-}
-
-// save replaces the file. The caller holds saving.
-func (s *tokenStore) save(tokens []storedToken) error {
-	return writePrivate(s.path, storedTokens{tokensVersion, tokens}, os.O_SYNC)
-}
-
-// create returns a new token that survives a restart of the node.
-func (s *tokenStore) create(role httproute.Role, note string, lifetime time.Duration) (_ Token, secret string, _ error) {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	tokens := s.created()
-	if len(tokens) >= createdMax {
-		return Token{}, "", fmt.Errorf("%w: revoke one of the %d that were created", errTooManyTokens, createdMax)
-	}
-	t, secret := newToken(role, note)
-	t.Expires = t.Created.Add(lifetime)
-	if err := s.save(append(tokens, t)); err != nil {
-		return Token{}, "", err
-	}
-	s.add(t)
-	return t.Token, secret, nil
-}
-
-// revoke removes a created or an issued token.
-func (s *tokenStore) revoke(id string) error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	switch e := s.withID(id); {
-	case e == nil:
-		return errNoSuchToken
-	case id == clusterTokenID || id == nodeTokenID:
-		return errFixedToken
-	case !e.Expires.IsZero():
-		// If the file kept the token, a restart would make it valid again. So it stays listed until the file is written.
-		others := slices.DeleteFunc(s.created(), func(t storedToken) bool { return t.ID == id })
-		if err := s.save(others); err != nil {
-			return fmt.Errorf("the token is still valid: %w", err)
-		}
-	}
-	s.Release(id)
-	return nil
-}
-
 // Issue implements httproute.Issuer.
 func (s *tokenStore) Issue(role httproute.Role, note string) (id, secret string, err error) {
 	s.mu.Lock()
@@ -234,14 +182,9 @@ func (s *tokenStore) Issue(role httproute.Role, note string) (id, secret string,
 // Release implements httproute.Issuer.
 func (s *tokenStore) Release(id string) {
 	s.mu.Lock()
-	e := s.byID[id]
-	if e != nil {
-		delete(s.byID, id)
-		delete(s.byHash, e.Hash)
-	}
-	s.mu.Unlock()
-	if e != nil {
-		e.revoke()
+	defer s.mu.Unlock()
+	if !s.shared[id] {
+		s.remove(id)
 	}
 }
 

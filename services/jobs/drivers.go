@@ -11,6 +11,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/internal/keystore"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -20,10 +21,21 @@ const addressLabel = "mobula.dev/address"
 // listNodes returns the records of the nodes, by their ids in hexadecimal.
 func listNodes(ctx context.Context, control mobulav1.ControlPlaneServiceClient) (map[string]*mobulav1.NodeRecord, error) {
 	nodes := make(map[string]*mobulav1.NodeRecord)
-	err := eachRecord(ctx, control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}}, func(r *mobulav1.Record) {
+	err := keystore.EachRecord(ctx, control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}}, func(r *mobulav1.Record) {
 		nodes[ownerOf(r.GetNode().GetRef()).Node] = r.GetNode()
 	})
 	return nodes, err
+}
+
+// getNode returns the record of the node with an id in hexadecimal, or nil.
+func getNode(ctx context.Context, control mobulav1.ControlPlaneServiceClient, node string) (*mobulav1.NodeRecord, error) {
+	r, err := keystore.GetRecord(ctx, control, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: fromHex(node)})
+	return r.GetNode(), err
+}
+
+func fromHex(text string) []byte {
+	id, _ := hex.DecodeString(text) // A corrupt id is not found.
+	return id
 }
 
 // addressOf returns the IP address of a node, or "" for nil.
@@ -55,8 +67,11 @@ func (s *service) listDetails(ctx context.Context) ([]submission.Details, error)
 		if all = append(all, r.DetailsIn(queues[r.Owner])); r.Driver != nil {
 			submitted[r.Driver.ID] = true
 		}
+		for _, a := range r.Earlier {
+			submitted[a.JobID] = true
+		}
 	}
-	err = eachRecord(ctx, s.host.Control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}}, func(r *mobulav1.Record) {
+	err = keystore.EachRecord(ctx, s.host.Control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}}, func(r *mobulav1.Record) {
 		if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] && !strings.HasPrefix(job.GetNamespace(), keyspace.Supervisors) {
 			all = append(all, driverDetails(job, nodes))
 		}

@@ -28,6 +28,11 @@ func (s *service) expireInfeasible(ctx context.Context, runs map[string]*run, no
 			queued[p.Arrival] = true
 		}
 	}
+	for _, r := range runs {
+		if !queued[r.record.Arrival] {
+			r.lastFeasible = time.Time{} // Each attempt gets the whole time.
+		}
+	}
 	if len(queued) == 0 || s.waitMax > 0 {
 		return nil
 	}

@@ -1,20 +1,19 @@
 // Package jobs runs submissions, and serves Ray's Jobs API for them on a node's HTTP port. docs/jobs.md describes it for users, and
 // docs/adr has the design.
 //
-// The node that accepts a submission is its owner. For each submission, the owner opens a driver's session, and creates one actor in it: the
-// supervisor, which runs the entrypoint and streams its output back. The owner writes that output into its log directory, and the
-// submission's progress into a record in the control plane.
+// The node that accepts a submission is its first owner. For each attempt, the owner opens a driver's session, and creates one actor in it:
+// the supervisor, which runs the entrypoint (launch.go). The owner polls the supervisor (monitor.go). It writes the output into its log
+// directory, and the submission's progress into a record in the control plane.
 //
 // Any node with an HTTP port answers for any submission. It reads the record, reads the log with ReadLog, and requests a stop by changing
-// the record. If it finds an unfinished record whose owner is lost, it records the failure. Every change of a record is an event of package
-// submission, and is written with compare-and-set.
+// the record. If an owner is lost, such a node ends the attempts that ran there (lost.go), and takes over the unfinished submissions
+// (adopter.go). Every change of a record is an event of package submission, and is written with compare-and-set.
 package jobs
 
 import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,6 +23,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
@@ -45,7 +45,7 @@ const (
 	// startTimeout is how long a submission may wait while no node could run it. envStartTimeout replaces it with a limit on the whole wait.
 	startTimeout    = 15 * time.Minute
 	envStartTimeout = "RAY_JOB_START_TIMEOUT_SECONDS"
-	// maintenanceInterval is how often an owner looks for stop requests from other nodes, and deletes old records.
+	// maintenanceInterval is how often a node looks for stop requests and lost owners, and deletes old records.
 	maintenanceInterval = time.Second
 	// burstMin is after how many finished submissions an idle owner returns its unused memory to the system.
 	burstMin = 50
@@ -70,7 +70,7 @@ func Opener(dir string) httproute.Open {
 	return func(host httproute.Host) (httproute.Service, error) { return open(host, dir) }
 }
 
-// service owns the submissions that this node has accepted, and answers for those of all nodes.
+// service owns the submissions that this node has accepted or taken over, and answers for those of all nodes.
 type service struct {
 	host     httproute.Host
 	log      *slog.Logger
@@ -81,6 +81,9 @@ type service struct {
 	packages *packageStore
 	node     mobulav1.NodeServiceClient
 	queue    queue
+	arrivals atomic.Uint64 // how many submissions have arrived
+
+	storedPackages *storedPackages
 
 	running       context.Context // is canceled when the node stops
 	stop          context.CancelFunc
@@ -89,8 +92,7 @@ type service struct {
 	background    sync.WaitGroup
 
 	mu       sync.Mutex      // guards the fields below
-	runs     map[string]*run // by UID. A run is here from before its record exists until after its record is final.
-	arrivals uint64          // how many submissions have arrived
+	runs     map[string]*run // by UID. A run is here from before its record exists until after its record is final or taken over.
 	finished int             // how many submissions have finished since the last maintenance
 }
 
@@ -98,7 +100,7 @@ func open(host httproute.Host, startDir string) (*service, error) {
 	s := &service{
 		host: host, log: host.Logger, self: ownerOf(host.Ref), startDir: startDir,
 		store: newStore(host.Control), packages: newPackageStore(filepath.Join(host.Dir, "runtime", ".packages")),
-		node: mobulav1.NewNodeServiceClient(host.Conn), runs: make(map[string]*run),
+		node: mobulav1.NewNodeServiceClient(host.Conn), runs: make(map[string]*run), storedPackages: newStoredPackages(host.Control),
 	}
 	if text := os.Getenv(envStartTimeout); text != "" {
 		seconds, err := strconv.ParseFloat(text, 64)
@@ -110,11 +112,13 @@ func open(host httproute.Host, startDir string) (*service, error) {
 	s.running, s.stop = context.WithCancel(context.Background())
 	s.recording, s.stopRecording = context.WithCancel(context.Background())
 	s.background.Go(s.maintain)
+	sweeper := sweeper{host: host, packages: s.storedPackages, records: scanner{store: s.store}}
+	s.background.Go(func() { sweeper.run(s.running) })
 	return s, nil
 }
 
-// Close kills the entrypoints of this node's submissions, and records them as failed. If the control plane does not answer in time, the next
-// reader of the records does that.
+// Close leaves the movable submissions to their next owner. It kills the other entrypoints, and records them as failed. If the control plane
+// does not answer in time, the next reader of the records does that.
 func (s *service) Close() error {
 	s.stop()
 	timer := time.AfterFunc(closeTimeout, s.stopRecording)
@@ -126,34 +130,65 @@ func (s *service) Close() error {
 
 // submit records a checked request, and starts it in the background. It does not depend on the client's connection.
 func (s *service) submit(request submission.Request) error {
-	r := newRun(s, submission.New(request, rand.Text(), s.self, time.Now().UnixMilli()))
+	record, arrival := submission.New(request, rand.Text(), s.self, time.Now().UnixMilli()), s.arrivals.Add(1)
 	s.mu.Lock()
-	s.arrivals++
-	arrival := s.arrivals
-	if request.HasDemand() || len(s.runs) >= supervisorsMax { // Any other submission starts at once, and saves the write of Placed.
-		r.record.Arrival = arrival
+	if record.Movable() || len(s.runs) >= supervisorsMax { // Any other submission starts at once, and saves the write of Placed.
+		record.Version, record.Arrival = submission.FormatVersion, arrival
 	}
-	full := len(s.runs) >= unfinishedMax
-	if !full {
-		s.runs[r.record.UID] = r
-	}
-	s.mu.Unlock()
-	if full {
+	if len(s.runs) >= unfinishedMax {
+		s.mu.Unlock()
 		return errBusy
 	}
-	ctx, cancel := context.WithTimeout(s.running, callTimeout)
-	defer cancel()
-	if err := s.store.create(ctx, r.record); err != nil {
+	r := newRun(s, record)
+	s.runs[record.UID] = r
+	s.mu.Unlock()
+	r.packages.open(s.packages, record)
+	if err := s.create(record, r.packages); err != nil {
 		s.forget(r) // If the record was written all the same, its next reader finds that it has no run.
 		return err
 	}
-	r.openPackages()
-	r.entry = s.queue.add(request.Place(arrival))
+	s.start(r, arrival)
+	return nil
+}
+
+// create writes a new record, and the packages of a movable one. If those cannot be stored, only a submission with retries is refused.
+func (s *service) create(record submission.Record, packages *packageSet) error {
+	ctx, cancel := context.WithTimeout(s.running, callTimeout)
+	defer cancel()
+	var unstored error
+	if record.Movable() {
+		if record.Packages, unstored = packages.digests(); unstored != nil && record.MayRetry() {
+			return unstored
+		}
+	}
+	if err := s.store.create(ctx, record); err != nil {
+		return err
+	}
+	switch unstored = cmp.Or(unstored, packages.store(ctx, record)); {
+	case unstored == nil:
+	case !record.MayRetry():
+		s.log.Warn("a submission fails if this node is lost before it starts", "submission", record.ID(), "reason", unstored)
+	default:
+		if stored, err := s.store.get(ctx, record.ID()); err == nil && stored.UID == record.UID {
+			return errors.Join(unstored, s.store.delete(ctx, stored))
+		}
+		return unstored
+	}
+	return nil
+}
+
+// start executes a run in the background. Runs enter the queue in the order of the calls, except that a retry pauses first.
+func (s *service) start(r *run, arrival uint64) {
+	if r.record.Supervisor != nil {
+		r.entry = s.queue.addPlaced()
+	} else if r.record.Attempt() == 1 {
+		r.entry = s.queue.add(r.record.Request.Place(arrival))
+	}
+	r.started.Store(true)
 	s.background.Go(func() {
 		defer s.forget(r)
 		r.execute()
 	})
-	return nil
 }
 
 // forget removes a run that has nothing more to record.
@@ -162,7 +197,8 @@ func (s *service) forget(r *run) {
 	delete(s.runs, r.record.UID)
 	s.finished++
 	s.mu.Unlock()
-	r.requestStop()
+	r.packages.close()
+	r.abandon()
 	close(r.done)
 }
 
@@ -209,71 +245,26 @@ func (s *service) list(ctx context.Context) ([]submission.Stored, error) {
 	return s.store.list(ctx)
 }
 
-// failLost records the failure of the unfinished submissions whose owner is lost, and reports whether there were any.
-func (s *service) failLost(ctx context.Context, all ...submission.Stored) (changed bool, err error) {
-	nodes := sync.OnceValues(func() (map[string]*mobulav1.NodeRecord, error) { return listNodes(ctx, s.host.Control) })
-	for _, stored := range all {
-		if stored.Status.Final() || s.runOf(stored.Record) != nil {
-			continue
-		}
-		lost := submission.Aborted{AtMS: time.Now().UnixMilli(), Type: submission.SupervisorDied, Message: ownerLostMessage(stored.Owner)}
-		switch {
-		case stored.Owner == s.self: // If the run has finished meanwhile, the record is final and ignores the event.
-			lost.Type, lost.Message = submission.StartFailure, "The job was not started, because the control plane did not confirm its record in time."
-		case stored.Owner.Node != s.self.Node:
-			known, err := nodes()
-			if err != nil {
-				return changed, err
-			}
-			if isAlive(stored.Owner, known[stored.Owner.Node]) {
-				continue
-			}
-			lost.AtMS = cmp.Or(known[stored.Owner.Node].GetEndedUnixNs()/int64(time.Millisecond), lost.AtMS)
-		}
-		if _, err := s.store.update(ctx, stored.Record, lost); err != nil && !errors.Is(err, errNotFound) {
-			return changed, err
-		}
-		changed = true
-	}
-	return changed, nil
-}
-
-func ownerOf(ref *mobulav1.NodeRef) submission.Owner {
-	return submission.Owner{Node: hex.EncodeToString(ref.GetNodeId()), Epoch: ref.GetEpoch()}
-}
-
-// isAlive reports whether an owner still runs. node is the record with its id, or nil. An owner may accept a submission just before its new
-// epoch is registered.
-func isAlive(owner submission.Owner, node *mobulav1.NodeRecord) bool {
-	epoch := node.GetRef().GetEpoch()
-	return node != nil && (epoch < owner.Epoch || epoch == owner.Epoch && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD)
-}
-
-func ownerLostMessage(owner submission.Owner) string {
-	return fmt.Sprintf("The job was lost with node %s, which had accepted it.", owner.Node)
-}
-
-// maintain runs until the node stops. It calls the control plane only while this node has submissions.
+// maintain runs until the node stops.
 func (s *service) maintain() {
-	tick := time.NewTicker(maintenanceInterval)
-	defer tick.Stop()
-	for burst := 0; ; {
-		select {
-		case <-s.running.Done():
-			return
-		case <-tick.C:
-		}
+	records, others := scanner{store: s.store}, adopter{service: s}
+	for burst := 0; sleep(s.running, maintenanceInterval); {
 		s.mu.Lock()
 		runs, finished := maps.Clone(s.runs), s.finished
 		s.finished = 0
 		s.mu.Unlock()
+		maps.DeleteFunc(runs, func(_ string, r *run) bool { return !r.started.Load() })
 		ctx, cancel := context.WithTimeout(s.running, callTimeout)
-		err := errors.Join(s.findStopRequests(ctx, runs), s.expireInfeasible(ctx, runs, time.Now()))
+		unfinished, _, err := records.scan(ctx)
+		if err == nil {
+			applyChanges(runs, unfinished)
+			err = errors.Join(others.adoptAll(ctx, unfinished), s.expireInfeasible(ctx, runs, time.Now()))
+		}
 		if finished > 0 {
 			err = errors.Join(err, s.prune(ctx))
 		}
 		cancel()
-		if err != nil && s.running.Err() == nil {
+		if err != nil && s.running.Err() == nil && len(runs)+len(unfinished)+finished > 0 {
 			s.log.Warn("cannot maintain the records of submissions", "error", err)
 		}
 		if burst += finished; burst >= burstMin && finished == 0 && len(runs) == 0 {
@@ -283,28 +274,20 @@ func (s *service) maintain() {
 	}
 }
 
-// findStopRequests stops the runs whose records another node has changed to say so.
-func (s *service) findStopRequests(ctx context.Context, runs map[string]*run) error {
-	if len(runs) == 0 {
-		return nil
-	}
-	revisions, err := s.store.revisions(ctx)
-	if err != nil {
-		return err
-	}
-	for _, r := range runs {
-		if revision := revisions[r.record.ID()]; revision == 0 || revision == r.seenRevision {
-			continue
-		}
-		stored, err := s.store.get(ctx, r.record.ID())
-		if err != nil && !errors.Is(err, errNotFound) {
-			return err
-		}
-		if r.seenRevision = stored.Revision; stored.UID == r.record.UID && (stored.StopRequested || stored.Status.Final()) {
-			r.requestStop()
+// applyChanges tells runs what other nodes have written into their records. The records must have been read after the runs have started.
+func applyChanges(runs map[string]*run, unfinished []submission.Stored) {
+	lost := maps.Clone(runs)
+	for _, stored := range unfinished {
+		if r := runs[stored.UID]; r != nil && r.record.Takeovers == stored.Takeovers {
+			delete(lost, stored.UID)
+			if stored.StopRequested {
+				r.requestStop()
+			}
 		}
 	}
-	return nil
+	for _, r := range lost {
+		r.abandon()
+	}
 }
 
 // prune deletes the oldest records beyond the limits.

@@ -3,70 +3,32 @@ package jobs
 import (
 	"archive/zip"
 	"bytes"
-	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"log/slog"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 	"unicode/utf8"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"pgregory.net/rapid"
-
-	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keystore"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
+	"github.com/mobula-dev/mobula/tests/framework/directcontrol"
 )
 
 // The tests with real nodes and entrypoints are in clients/python/tests/test_submissions.py.
 
-// directControl calls a control plane in this process.
-type directControl struct {
-	mobulav1.ControlPlaneServiceClient
-	server      mobulav1.ControlPlaneServiceServer
-	lostAnswers atomic.Int32 // how many further commands are applied and then reported as failed
-}
-
-func (c *directControl) RegisterService(_ *grpc.ServiceDesc, service any) {
-	if server, ok := service.(mobulav1.ControlPlaneServiceServer); ok {
-		c.server = server
-	}
-}
-
-func (c *directControl) ApplyCommands(ctx context.Context, q *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
-	answer, err := c.server.ApplyCommands(ctx, q)
-	if c.lostAnswers.Add(-1) >= 0 {
-		return nil, status.Error(codes.Unavailable, "the answer was lost")
-	}
-	return answer, err
-}
-
-func (c *directControl) GetRecords(ctx context.Context, q *mobulav1.GetRecordsRequest, _ ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
-	return c.server.GetRecords(ctx, q)
-}
-
-func (c *directControl) ListRecords(ctx context.Context, q *mobulav1.ListRecordsRequest, _ ...grpc.CallOption) (*mobulav1.ListRecordsResponse, error) {
-	return c.server.ListRecords(ctx, q)
-}
-
 // newService returns a service that runs nothing, in the second epoch of the node "aa".
-func newService(t *testing.T) (*service, *directControl) {
+func newService(t *testing.T) (*service, *directcontrol.Client) {
 	t.Helper()
-	plane, err := controlplane.Open(t.Context(), controlplane.Config{InMemory: true, Logger: slog.New(slog.DiscardHandler)})
-	must(t, err)
-	t.Cleanup(func() { must(t, plane.Close()) })
-	control := new(directControl)
-	plane.Register(control)
+	control := directcontrol.New(t)
 	s := &service{store: newStore(control), self: submission.Owner{Node: "aa", Epoch: 2}, runs: map[string]*run{}}
-	s.host.Control = control
+	s.host.Control, s.running, s.storedPackages = control, t.Context(), newStoredPackages(control)
 	return s, control
 }
 
@@ -84,7 +46,7 @@ func recordOf(id string, owner submission.Owner) submission.Record {
 func TestACreationWhoseAnswerIsLostDoesNotCollideWithItself(t *testing.T) {
 	t.Parallel()
 	s, control := newService(t)
-	control.lostAnswers.Store(2)
+	control.LostAnswers.Store(2)
 	must(t, s.store.create(t.Context(), recordOf("a", s.self)))
 	if err := s.store.create(t.Context(), recordOf("a", s.self)); !errors.Is(err, errExists) {
 		t.Errorf("the second creation: %v", err)
@@ -127,7 +89,7 @@ func TestOnlySubmissionsWithALostOwnerFail(t *testing.T) {
 	t.Parallel()
 	s, _ := newService(t)
 	live, dead := &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{1}, 16), Epoch: 2}, &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{2}, 16), Epoch: 1}
-	_, err := s.store.apply(t.Context(),
+	_, err := s.store.keys.Apply(t.Context(),
 		&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: live}}},
 		&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: dead}}},
 		&mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: dead, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}}}})
@@ -175,23 +137,6 @@ type memoryLog struct{ strings.Builder }
 
 func (*memoryLog) Close() error { return nil }
 
-func TestALogIsTheSameTextHoweverTheOutputIsCut(t *testing.T) {
-	t.Parallel()
-	const output, want = "\x1e:a é€😀\n\x1e:b\x1e c\xffd\n\xf0", " \x1e:a é€😀\n \x1e:b\x1e c\ufffdd\n\ufffd"
-	rapid.Check(t, func(t *rapid.T) {
-		var log memoryLog
-		w := newLogWriter(&log)
-		for rest := output; rest != ""; {
-			n := rapid.IntRange(1, len(rest)).Draw(t, "bytes")
-			w.write([]byte(rest[:n]))
-			rest = rest[n:]
-		}
-		if err := w.close(); err != nil || log.String() != want {
-			t.Fatalf("%q, %v", log.String(), err)
-		}
-	})
-}
-
 func TestTheLastLinesAreBoundedText(t *testing.T) {
 	t.Parallel()
 	w := newLogWriter(new(memoryLog))
@@ -218,5 +163,37 @@ func TestAPackageExpiresUnlessItIsRenewed(t *testing.T) {
 	}
 	if left, err := os.ReadDir(p.dir); err != nil || len(left) != 1 || left[0].Name() != "renewed.zip" {
 		t.Errorf("%v are left, %v", left, err)
+	}
+}
+
+func TestAStoredPackageStaysWhileARecordNeedsIt(t *testing.T) {
+	t.Parallel()
+	s, _ := newService(t)
+	p, ctx, content := s.storedPackages, t.Context(), strings.Repeat("abc", storedPartBytes)
+	digest := fmt.Sprintf("%x", sha256.Sum256([]byte(content)))
+	list := func() []*mobulav1.KeyRecord {
+		keys, err := p.keys.Versions(ctx, "")
+		must(t, err)
+		return keys
+	}
+	must(t, p.put(ctx, digest, strings.NewReader(content)))
+	before := list()
+	must(t, p.collect(ctx, before, []submission.Stored{{Record: submission.Record{Packages: map[string]string{"a.zip": digest}}}}))
+	must(t, p.put(ctx, digest, strings.NewReader(""))) // A submission arrives during a sweep. Its package is not written again.
+	must(t, p.collect(ctx, before, nil))
+	var got strings.Builder
+	if err := p.copyTo(ctx, digest, &got); err != nil || got.String() != content {
+		t.Fatalf("%d bytes, %v", got.Len(), err)
+	}
+	if room := storedTotalMax - len(content); p.checkRoom(ctx, "other", room) != nil || !errors.Is(p.checkRoom(ctx, "other", room+1), errStoredFull) {
+		t.Errorf("the room is not %d bytes", room)
+	}
+	_, err := p.keys.Put(ctx, digest+"/1-262144", []byte("damaged"), keystore.Any)
+	must(t, err)
+	if err := p.copyTo(ctx, digest, io.Discard); !errors.Is(err, errPackageLost) {
+		t.Errorf("a damaged package: %v", err)
+	}
+	if must(t, p.collect(ctx, list(), nil)); len(list()) != 0 {
+		t.Errorf("%v are left", list())
 	}
 }

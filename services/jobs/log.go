@@ -4,20 +4,19 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/services/jobs/internal/supervisor"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -26,56 +25,25 @@ const (
 	lastLinesMax, lastBytesMax = 10, 4 << 10
 	// pollFirst and pollMax are the shortest and the longest pause of a reader that waits for output.
 	pollFirst, pollMax = 20 * time.Millisecond, 500 * time.Millisecond
-	// recordSeparator begins the lines that package logdir writes for its readers.
-	recordSeparator = "\x1e"
+	// attemptBytes divides the offsets of a submission's log among its attempts. With 101 attempts, they are still exact in JavaScript.
+	attemptBytes = 1 << 46
 )
 
-// logName returns the name of a submission's log in its owner's log directory.
-func logName(r submission.Record) string { return "submission-" + r.UID + ".log" }
-
-// wholeCharacters returns the length of b without the incomplete character that it may end with.
-func wholeCharacters(b []byte) int {
-	for i := len(b) - 1; i >= max(0, len(b)-utf8.UTFMax); i-- {
-		if utf8.RuneStart(b[i]) {
-			if utf8.FullRune(b[i:]) {
-				break
-			}
-			return i
-		}
-	}
-	return len(b)
-}
-
-func toText(b []byte) string { return strings.ToValidUTF8(string(b), string(utf8.RuneError)) }
-
-// logWriter writes the output of an entrypoint as valid UTF-8. If the disk is full, the output is dropped, and the entrypoint continues.
+// logWriter writes the log of one attempt. If the disk is full, the output is dropped, and the entrypoint continues.
 type logWriter struct {
-	file       io.WriteCloser
-	incomplete []byte // the start of a character whose end has not arrived
-	last       []byte // the last lastBytesMax bytes of the log
-	err        error  // the first
+	file io.WriteCloser
+	last []byte // the last lastBytesMax bytes of the log
+	err  error  // the first
 }
 
 func newLogWriter(file io.WriteCloser) *logWriter {
 	w := &logWriter{file: file}
-	w.writeText("") // This creates the file, so a missing log is one that was deleted.
+	w.write(nil) // This creates the file, so a missing log is one that was deleted.
 	return w
 }
 
-func (w *logWriter) write(output []byte) {
-	output = slices.Concat(w.incomplete, output)
-	n := wholeCharacters(output)
-	w.incomplete = slices.Clone(output[n:])
-	w.writeText(toText(output[:n]))
-}
-
-// writeText indents the lines that a reader would take for marks of package logdir.
-func (w *logWriter) writeText(text string) {
-	text = strings.ReplaceAll(text, "\n"+recordSeparator, "\n "+recordSeparator)
-	if strings.HasPrefix(text, recordSeparator) && (len(w.last) == 0 || w.last[len(w.last)-1] == '\n') {
-		text = " " + text
-	}
-	_, err := w.file.Write([]byte(text))
+func (w *logWriter) write(text []byte) {
+	_, err := w.file.Write(text)
 	w.err = cmp.Or(w.err, err)
 	w.last = append(w.last, text[max(0, len(text)-lastBytesMax):]...)
 	w.last = w.last[max(0, len(w.last)-lastBytesMax):]
@@ -87,34 +55,56 @@ func (w *logWriter) lastLines() string {
 	return strings.ToValidUTF8(string(bytes.Join(lines[max(0, len(lines)-lastLinesMax):], nil)), "")
 }
 
-func (w *logWriter) close() error {
-	w.writeText(toText(w.incomplete))
-	return errors.Join(w.err, w.file.Close())
+func (w *logWriter) close() error { return errors.Join(w.err, w.file.Close()) }
+
+// errLogMoves says that the log of a running attempt is on a lost node.
+var errLogMoves = status.Error(codes.Unavailable, "the node that had the log was lost, and no other node has copied the log yet: try again")
+
+// readLog returns the part of a submission's log that begins at an offset, and whether more is there already. The record must have been
+// read before the call, because the log of a finished attempt is complete.
+func (s *service) readLog(ctx context.Context, record submission.Record, offset int64) (_ submission.LogPage, more bool, err error) {
+	attempt := int(offset/attemptBytes) + 1
+	if attempt > record.Attempt() {
+		return submission.LogPage{Next: offset, Done: record.Status.Final()}, false, nil
+	}
+	retried := attempt < record.Attempt()
+	page, more, err := s.readAttempt(ctx, record.LogOf(attempt), offset%attemptBytes, retried || record.Status.Final())
+	if errors.Is(err, errLogMoves) && !record.Movable() { // The log is about to be created, or the record is about to become final.
+		return submission.LogPage{Next: offset}, false, nil
+	}
+	if page.Next += offset - offset%attemptBytes; !retried || !page.Done {
+		return page, more, err
+	}
+	if page.Text != "" && !strings.HasSuffix(page.Text, "\n") {
+		page.Text += "\n"
+	}
+	page.Text += fmt.Sprintf("[Attempt %d has failed, and is retried. %s]\n", attempt, record.Earlier[attempt-1].Message)
+	return submission.LogPage{Text: page.Text, Next: int64(attempt) * attemptBytes}, true, nil
 }
 
-// readLog returns the part of a log that begins at an offset, and whether more is there already. The record must have been read before the
-// call, because the log of a final record is complete.
-func (s *service) readLog(ctx context.Context, record submission.Record, offset int64) (_ submission.LogPage, more bool, err error) {
-	node, _ := hex.DecodeString(record.Owner.Node) // A corrupt id is not found.
-	final := record.Status.Final()
-	answer, err := s.node.ReadLog(ctx, &mobulav1.ReadLogRequest{Name: logName(record), NodeId: node, Offset: offset})
+// readAttempt is readLog for the log of one attempt.
+func (s *service) readAttempt(ctx context.Context, log submission.Log, offset int64, finished bool) (_ submission.LogPage, more bool, err error) {
+	if log == (submission.Log{}) {
+		return submission.LogPage{Next: offset, Done: finished}, false, nil
+	}
+	answer, err := s.node.ReadLog(ctx, &mobulav1.ReadLogRequest{Name: log.Name, NodeId: fromHex(log.Node), Offset: max(0, offset-log.Base)})
 	switch code := status.Code(err); {
-	case code == codes.NotFound && final:
-		return submission.LogPage{Text: fmt.Sprintf("[The log is gone: node %s has left the cluster, or has deleted it.]\n", record.Owner.Node), Next: offset, Done: true}, false, nil
-	case code == codes.NotFound: // The log is about to be created, or the record is about to become final.
-		return submission.LogPage{Next: offset}, false, nil
+	case code == codes.NotFound && finished:
+		return submission.LogPage{Text: fmt.Sprintf("[The log is gone: node %s has left the cluster, or has deleted it.]\n", log.Node), Next: offset, Done: true}, false, nil
+	case code == codes.NotFound:
+		return submission.LogPage{}, false, errLogMoves
 	case err != nil:
 		return submission.LogPage{}, false, fmt.Errorf("read the log: %w", err)
 	}
-	page := submission.LogPage{Next: answer.GetNextOffset(), Done: final && answer.GetEnd()}
+	page := submission.LogPage{Next: log.Base + answer.GetNextOffset(), Done: finished && answer.GetEnd()}
 	data := answer.GetData()
-	if n := wholeCharacters(data); !page.Done { // A long line comes in parts, which may end inside a character.
+	if n := supervisor.WholeCharacters(data); !page.Done { // A long line comes in parts, which may end inside a character.
 		data, page.Next = data[:n], page.Next-int64(len(data)-n)
 	}
-	if answer.GetLostBytes() > 0 {
-		page.Text = fmt.Sprintf("[%d bytes of the log were dropped, because a node keeps only the end of a long log.]\n", answer.GetLostBytes())
+	if lost := answer.GetLostBytes() + max(0, log.Base-offset); lost > 0 {
+		page.Text = fmt.Sprintf("[%d bytes of the log were dropped, because a node keeps only the end of a long log.]\n", lost)
 	}
-	page.Text += toText(data)
+	page.Text += supervisor.ToText(data)
 	return page, !answer.GetEnd(), nil
 }
 
@@ -154,9 +144,9 @@ func (f *logFollower) next(ctx context.Context, wait time.Duration) (submission.
 	}
 }
 
-// refresh reads the record again, unless this node knows that it is not final.
+// refresh reads the record again, unless this node knows that the log is unfinished and in the same place.
 func (f *logFollower) refresh(ctx context.Context) error {
-	if f.record.Status.Final() || f.service.runOf(f.record) != nil {
+	if f.record.Status.Final() || !f.record.Movable() && f.service.runOf(f.record) != nil {
 		return nil
 	}
 	stored, err := f.service.get(ctx, f.record.ID())

@@ -10,43 +10,38 @@ import (
 // progress carries the start and the drivers of a run to the goroutine that records them. The entrypoint's output thus keeps flowing while the
 // control plane is unavailable. Only record runs on that goroutine.
 type progress struct {
-	node   chan string            // gets at most one element
-	driver chan supervisor.Driver // has the last driver that is not recorded yet
+	latest chan supervisor.Report // has the last report that is not recorded yet
 }
 
-func newProgress() *progress {
-	return &progress{node: make(chan string, 1), driver: make(chan supervisor.Driver, 1)}
-}
+func newProgress() *progress { return &progress{latest: make(chan supervisor.Report, 1)} }
 
-func (p *progress) started(node string) { p.node <- node }
-
-func (p *progress) driverConnected(d supervisor.Driver) {
+// update takes a report of an entrypoint that has started.
+func (p *progress) update(report supervisor.Report) {
 	select {
-	case <-p.driver:
+	case <-p.latest:
 	default:
 	}
-	p.driver <- d
+	p.latest <- report
 }
 
 // close makes record return when it has recorded everything.
-func (p *progress) close() {
-	close(p.node)
-	close(p.driver)
-}
+func (p *progress) close() { close(p.latest) }
 
-func (p *progress) record(r *run) {
-	if r.record.Queued() {
-		r.recordEvent(submission.Placed{})
-	}
-	node, started := <-p.node
-	if !started {
-		return
-	}
-	r.recordEvent(submission.Started{Node: node})
-	for d := range p.driver {
+func (p *progress) record(r *run, record submission.Record) {
+	var node string
+	var driver supervisor.Driver
+	for report := range p.latest {
+		if node == "" {
+			node = report.Started.Node
+			r.recordEvent(record, submission.Started{Node: node})
+		}
+		if report.Driver == nil || *report.Driver == driver {
+			continue
+		}
+		driver = *report.Driver
 		ctx, cancel := context.WithTimeout(r.service.recording, callTimeout)
-		nodes, _ := listNodes(ctx, r.service.host.Control) // Without the node's record, the driver has no address.
+		host, _ := getNode(ctx, r.service.host.Control, node) // Without the node's record, the driver has no address.
 		cancel()
-		r.recordEvent(submission.DriverConnected{Driver: submission.DriverInfo{ID: d.Job, IP: addressOf(nodes[node]), PID: d.PID}})
+		r.recordEvent(record, submission.DriverConnected{Driver: submission.DriverInfo{ID: driver.Job, IP: addressOf(host), PID: driver.PID}})
 	}
 }

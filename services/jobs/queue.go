@@ -29,10 +29,38 @@ func (q *queue) add(place submission.Place) *entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := &entry{place: place, turns: make(chan context.Context, 1)}
-	at, _ := slices.BinarySearchFunc(q.waiting, place, func(e *entry, p submission.Place) int { return e.place.Compare(p) })
+	q.enter(e)
+	return e
+}
+
+// addPlaced counts a submission that has a supervisor already. The caller must call remove.
+func (q *queue) addPlaced() *entry {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.placed++
+	q.assignTurns()
+	return &entry{placed: true}
+}
+
+// putBack lets a submission whose supervisor has failed wait for another turn, in its old place.
+func (q *queue) putBack(e *entry) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e.setTurn(false)
+	if !e.placed {
+		q.assignTurns()
+		return
+	}
+	e.placed = false
+	q.placed--
+	q.enter(e)
+}
+
+// enter adds an entry to the waiting ones. The caller holds mu.
+func (q *queue) enter(e *entry) {
+	at, _ := slices.BinarySearchFunc(q.waiting, e.place, func(e *entry, p submission.Place) int { return e.place.Compare(p) })
 	q.waiting = slices.Insert(q.waiting, at, e)
 	q.assignTurns()
-	return e
 }
 
 // claim takes a submission whose supervisor is ready out of the queue. It returns false if the turn is lost.

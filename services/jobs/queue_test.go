@@ -22,7 +22,7 @@ func TestTurnsGoByPriorityAndThenByArrival(t *testing.T) {
 		var all []*entry // in the order of arrival
 		turns := make(map[*entry]context.Context)
 		for n := range uint64(60) {
-			switch action := rapid.IntRange(0, 3).Draw(t, "action"); {
+			switch action := rapid.IntRange(0, 4).Draw(t, "action"); {
 			case action < 2 || len(all) == 0:
 				demand := rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "demand")
 				all = append(all, q.add(submission.Place{Arrival: n, Priority: rapid.IntRange(-1, 1).Draw(t, "priority"), Demand: demand}))
@@ -30,6 +30,8 @@ func TestTurnsGoByPriorityAndThenByArrival(t *testing.T) {
 				if e := all[rapid.IntRange(0, len(all)-1).Draw(t, "claimed")]; turns[e] != nil && !e.placed && q.claim(turns[e], e) != (turns[e].Err() == nil) {
 					t.Fatal("a claim must succeed exactly if its turn lasts")
 				}
+			case action == 3:
+				q.putBack(rapid.SampledFrom(all).Draw(t, "failed"))
 			default:
 				i := rapid.IntRange(0, len(all)-1).Draw(t, "removed")
 				q.remove(all[i])
@@ -67,15 +69,15 @@ func TestOnlySubmissionsThatFitNoNodeTimeOut(t *testing.T) {
 		Ref: &mobulav1.NodeRef{NodeId: bytes.Repeat([]byte{1}, 16), Epoch: 1}, Labels: []*mobulav1.NodeLabel{{Name: "zone", Value: "a"}},
 		Resources: []*mobulav1.Quantity{{Name: "CPU", Units: 20_000}, {Name: "memory", Units: 100}},
 	}
-	_, err := s.store.apply(t.Context(), &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: node}})
+	_, err := s.store.keys.Apply(t.Context(), &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: node}})
 	must(t, err)
 	for id, request := range map[string]submission.Request{
 		"no demand": {}, "the whole node": {CPUs: 2, Memory: 100, LabelSelector: map[string]string{"zone": "a"}},
 		"bad CPUs": {CPUs: 2.5}, "bad memory": {Memory: 101}, "bad GPUs": {GPUs: 1}, "bad zone": {LabelSelector: map[string]string{"zone": "b"}},
 	} {
-		s.arrivals++
-		s.runs[id] = newRun(s, submission.Record{Request: request, Arrival: s.arrivals})
-		s.queue.add(request.Place(s.arrivals))
+		arrival := s.arrivals.Add(1)
+		s.runs[id] = newRun(s, submission.Record{Request: request, Arrival: arrival})
+		s.queue.add(request.Place(arrival))
 	}
 	for _, waited := range []time.Duration{0, startTimeout - 1, startTimeout, 100 * startTimeout} {
 		must(t, s.expireInfeasible(t.Context(), s.runs, time.Unix(1, 0).Add(waited)))

@@ -96,7 +96,7 @@ func (s *service) find(r *http.Request) (_ submission.Stored, driver *submission
 		return stored, nil, err
 	}
 	all, err := s.listDetails(ctx)
-	switch i := slices.IndexFunc(all, func(d submission.Details) bool { return d.JobID != nil && *d.JobID == name }); {
+	switch i := slices.IndexFunc(all, func(d submission.Details) bool { return d.HasJob(name) }); {
 	case i < 0:
 		return stored, nil, cmp.Or(err, errNotFound)
 	case all[i].SubmissionID == nil:
@@ -122,6 +122,10 @@ func (s *service) serveSubmit(w http.ResponseWriter, r *http.Request) error {
 	switch err := s.submit(request); {
 	case errors.Is(err, errExists): // KubeRay looks for this status and these words.
 		return refuse(http.StatusInternalServerError, "Job with submission_id %s already exists. Please use a different submission_id.", request.SubmissionID)
+	case errors.Is(err, errPackageTooLarge):
+		return refuse(http.StatusRequestEntityTooLarge, "A job with retries keeps its packages in the control plane, but %v.", err)
+	case errors.Is(err, errStoredFull):
+		return refuse(http.StatusInsufficientStorage, "A job with retries keeps its packages in the control plane, but %v.", err)
 	case errors.Is(err, errBusy):
 		return refuse(http.StatusTooManyRequests, "%v", err)
 	case err != nil:

@@ -2,19 +2,15 @@ package jobs
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/internal/keystore"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -30,22 +26,15 @@ var (
 
 // store keeps the records of submissions as keys of the control plane. Its methods may be called from any goroutine.
 type store struct {
-	control  mobulav1.ControlPlaneServiceClient
-	clientID []byte
-
-	mu       sync.Mutex // guards the fields below
-	sequence uint64     // of the last command
-	open     []uint64   // the first sequence number of each batch that may still be repeated, ascending
+	keys, origin *keystore.Store
+	marked       atomic.Bool // the key originKey is known to exist
 }
+
+// originKey is written once, before the first movable record. A restored backup lacks it, so older records belong to another cluster.
+const originKey = "origin"
 
 func newStore(control mobulav1.ControlPlaneServiceClient) *store {
-	s := &store{control: control, clientID: make([]byte, 16)}
-	_, _ = rand.Read(s.clientID) // never fails: crypto/rand ends the process instead
-	return s
-}
-
-func keyOf(id string) *mobulav1.RecordKey {
-	return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.Submissions, Name: id}
+	return &store{keys: keystore.New(control, keyspace.Submissions), origin: keystore.New(control, keyspace.SubmissionOrigin)}
 }
 
 func decode(key *mobulav1.KeyRecord) (submission.Stored, error) {
@@ -58,55 +47,53 @@ func decode(key *mobulav1.KeyRecord) (submission.Stored, error) {
 
 // get returns the record with an id, or errNotFound.
 func (s *store) get(ctx context.Context, id string) (submission.Stored, error) {
-	answer, err := s.control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{keyOf(id)}})
+	key, err := s.keys.Get(ctx, id)
 	switch {
 	case err != nil:
 		return submission.Stored{}, fmt.Errorf("read the submission: %w", err)
-	case len(answer.GetRecords()) == 0 || answer.GetRecords()[0].GetKey() == nil:
+	case key == nil:
 		return submission.Stored{}, errNotFound
 	}
-	return decode(answer.GetRecords()[0].GetKey())
+	return decode(key)
 }
 
 // list returns all records that this version can read.
 func (s *store) list(ctx context.Context) ([]submission.Stored, error) {
 	var all []submission.Stored
-	err := eachRecord(ctx, s.control, &mobulav1.ListRecordsRequest{Prefix: keyOf("")}, func(r *mobulav1.Record) {
-		if stored, err := decode(r.GetKey()); err == nil {
+	keys, err := s.keys.List(ctx)
+	for _, key := range keys {
+		if stored, err := decode(key); err == nil {
 			all = append(all, stored)
 		}
-	})
+	}
 	return all, err
 }
 
 // revisions returns the revision of each record, by id.
 func (s *store) revisions(ctx context.Context) (map[string]uint64, error) {
 	all := make(map[string]uint64)
-	err := eachRecord(ctx, s.control, &mobulav1.ListRecordsRequest{Prefix: keyOf(""), KeysOnly: true}, func(r *mobulav1.Record) {
-		all[r.GetKey().GetKey()] = r.GetKey().GetVersion()
-	})
+	keys, err := s.keys.Versions(ctx, "")
+	for _, key := range keys {
+		all[key.GetKey()] = key.GetVersion()
+	}
 	return all, err
 }
 
-// eachRecord calls use for the records on all pages of a listing.
-func eachRecord(ctx context.Context, control mobulav1.ControlPlaneServiceClient, q *mobulav1.ListRecordsRequest, use func(*mobulav1.Record)) error {
-	for {
-		page, err := control.ListRecords(ctx, q)
-		if err != nil {
-			return fmt.Errorf("list records: %w", err)
-		}
-		for _, r := range page.GetRecords() {
-			use(r)
-		}
-		if q.PageToken = page.GetNextPageToken(); len(q.PageToken) == 0 {
-			return nil
-		}
-	}
+// isRestored reports whether a movable record comes from the backup of another cluster, which may still run the submission.
+func (s *store) isRestored(ctx context.Context, stored submission.Stored) (bool, error) {
+	origin, err := s.origin.Get(ctx, originKey)
+	return origin == nil || origin.GetVersion() > stored.Revision, err
 }
 
 // create writes a new record, or returns errExists. After another error, the record may have been written.
 func (s *store) create(ctx context.Context, record submission.Record) error {
-	written, err := s.put(ctx, record, &mobulav1.PutKey{Condition: mobulav1.PutKey_CONDITION_ABSENT})
+	if record.Movable() && !s.marked.Load() {
+		if _, err := s.origin.Put(ctx, originKey, nil, keystore.Absent); err != nil {
+			return err
+		}
+		s.marked.Store(true)
+	}
+	written, err := s.put(ctx, record, keystore.Absent)
 	if err == nil && !written {
 		return errExists
 	}
@@ -128,30 +115,19 @@ func (s *store) update(ctx context.Context, of submission.Record, event submissi
 		if !changed {
 			return next, nil
 		}
-		if written, err := s.put(ctx, next, &mobulav1.PutKey{Condition: mobulav1.PutKey_CONDITION_VERSION, Version: stored.Revision}); written || err != nil {
+		if written, err := s.put(ctx, next, stored.Revision); written || err != nil {
 			return next, err
 		}
 	}
 }
 
-// put writes a record, and reports whether the condition of the command held.
-func (s *store) put(ctx context.Context, record submission.Record, put *mobulav1.PutKey) (written bool, err error) {
-	put.Namespace, put.Key = keyspace.Submissions, record.ID()
-	if put.Value, err = record.Encode(); err != nil {
-		return false, err
-	}
-	results, err := s.apply(ctx, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: put}})
+// put writes a record if the stored one has a revision, and reports whether it had.
+func (s *store) put(ctx context.Context, record submission.Record, revision uint64) (written bool, err error) {
+	value, err := record.Encode()
 	if err != nil {
 		return false, err
 	}
-	switch results[0].GetCode() {
-	case mobulav1.ResultCode_RESULT_CODE_OK:
-		return true, nil
-	case mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, mobulav1.ResultCode_RESULT_CODE_CONFLICT, mobulav1.ResultCode_RESULT_CODE_NOT_FOUND:
-		return false, nil
-	default:
-		return false, fmt.Errorf("write the submission: %s", results[0].GetMessage())
-	}
+	return s.keys.Put(ctx, record.ID(), value, revision)
 }
 
 // deletesMax is how many records one batch deletes.
@@ -166,43 +142,9 @@ func (s *store) delete(ctx context.Context, records ...submission.Stored) error 
 				Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: keyspace.Submissions, Key: r.ID(), Version: r.Revision}},
 			})
 		}
-		if _, err := s.apply(ctx, commands...); err != nil {
+		if _, err := s.keys.Apply(ctx, commands...); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// apply runs commands. While the control plane is unavailable, it repeats them with the same numbers, so that each is applied once.
-func (s *store) apply(ctx context.Context, commands ...*mobulav1.Command) ([]*mobulav1.CommandResult, error) {
-	batch := s.begin(commands)
-	defer s.end(batch)
-	for pause := backoff.New(retryFirst, retryMax); ; {
-		answer, err := s.control.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: batch})
-		if err == nil {
-			return answer.GetResult().GetResults(), nil
-		}
-		if status.Code(err) != codes.Unavailable || !pause.Wait(ctx) {
-			return nil, fmt.Errorf("write to the control plane, which may have applied the change: %w", err)
-		}
-	}
-}
-
-// begin numbers the commands of a batch.
-func (s *store) begin(commands []*mobulav1.Command) *mobulav1.Batch {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.open = append(s.open, s.sequence+1)
-	for _, c := range commands {
-		s.sequence++
-		c.Sequence = s.sequence
-	}
-	return &mobulav1.Batch{ClientId: s.clientID, Acked: s.open[0] - 1, Commands: commands}
-}
-
-// end lets the control plane forget the results of a batch.
-func (s *store) end(batch *mobulav1.Batch) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.open = slices.DeleteFunc(s.open, func(first uint64) bool { return first == batch.GetCommands()[0].GetSequence() })
 }

@@ -51,7 +51,11 @@ hosts-programs: python ## Run random programs on separate hosts, with pulled cab
 
 .PHONY: hosts-test
 hosts-test: python typescript .venv-libraries/built ## Run the tests on separate hosts, with their own disks, names and networks. It needs root.
-	@$(call pytest-in,.venv-libraries) -n $(TEST_JOBS) -m slow tests/hosts
+	@$(call pytest-in,.venv-libraries) -n $(TEST_JOBS) -m slow tests/hosts --ignore tests/hosts/test_long_jobs.py
+
+.PHONY: long-jobs-test
+long-jobs-test: python .venv-libraries/built ## Run submissions on three servers, with partitions and power cuts. It needs root.
+	@$(call pytest-in,.venv-libraries) -m slow tests/hosts/test_long_jobs.py
 
 .PHONY: upgrade-test
 upgrade-test: python ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.

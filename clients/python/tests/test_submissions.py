@@ -23,8 +23,9 @@ from typing import Any
 import pytest
 from support.eventually import SECONDS, eventually
 from support.nodes import Node, environment, nodes
+from support.submissions import client_of, finish, first_line, is_gone, output_of
 
-from mobula.job_submission import JobDetails, JobErrorType, JobStatus, JobSubmissionClient, JobType
+from mobula.job_submission import JobErrorType, JobStatus, JobSubmissionClient, JobType
 
 ROOT = Path(__file__).resolve().parents[3]
 SECRET = "the secret of the cluster"
@@ -48,34 +49,6 @@ def head(cluster: tuple[Node, Node]) -> Node:
 @pytest.fixture
 def client(head: Node) -> JobSubmissionClient:
     return client_of(head)
-
-
-def client_of(node: Node) -> JobSubmissionClient:
-    return JobSubmissionClient(str(node.directory))
-
-
-def finish(client: JobSubmissionClient, submission: str) -> JobDetails:
-    eventually(lambda: client.get_job_status(submission).is_terminal(), f"the end of {submission}")
-    return client.get_job_info(submission)
-
-
-def output_of(client: JobSubmissionClient, entrypoint: str, **options: Any) -> str:
-    """Returns the log of a submission that must succeed."""
-    submission = client.submit_job(entrypoint=entrypoint, **options)
-    details = finish(client, submission)
-    assert details.status == JobStatus.SUCCEEDED, f"{details.message}\n{client.get_job_logs(submission)}"
-    return client.get_job_logs(submission)
-
-
-def first_line(client: JobSubmissionClient, submission: str) -> str:
-    return str(eventually(lambda: client.get_job_logs(submission), f"the output of {submission}")).splitlines()[0]
-
-
-def is_gone(pid: str) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except OSError:
-        return True
 
 
 def write(directory: Path, files: dict[str, str]) -> Path:
@@ -589,7 +562,7 @@ def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) 
 
 @pytest.mark.slow
 @pytest.mark.short_lease
-def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_or_accepted_them(binary: str, tmp_path: Path) -> None:
+def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_them(binary: str, tmp_path: Path) -> None:
     with nodes(binary) as group:
         first = group.start("a", "up", "--listen", "127.0.0.1", "--resource", "a=1")
         second, _ = (group.start(name, *first.join_arguments(), "--control") for name in "bc")

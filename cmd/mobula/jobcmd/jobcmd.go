@@ -72,7 +72,6 @@ type submitOptions struct {
 	workingDir, envFile, envJSON            string
 	metadataJSON, resourcesJSON, labelsJSON string
 	variables                               []string
-	priority                                int
 	noWait                                  bool
 }
 
@@ -88,8 +87,15 @@ func (o *submitOptions) flags(cmd *cobra.Command) {
 	f.Float64Var(&o.request.Memory, "entrypoint-memory", 0, "memory to reserve for the command itself, in `bytes`")
 	f.StringVar(&o.resourcesJSON, "entrypoint-resources", "", "custom resources to reserve for the command itself, as a `JSON` object")
 	f.StringVar(&o.labelsJSON, "entrypoint-label-selector", "", "conditions on the labels of the command's node, as a `JSON` object")
-	f.IntVar(&o.priority, "priority", 0, "priority of the submission and of its job, from -9 to 9; higher goes first")
+	f.Int("priority", 0, "priority of the submission and of its job, from -9 to 9; higher goes first")
+	f.Int("max-retries", 0, "how often the command runs again if its node is lost or it is killed for lack of memory, at most 100")
+	f.Bool("retry-errors", false, "also use the retries if the command fails by itself")
 	f.BoolVar(&o.noWait, "no-wait", false, "return at once, instead of following the log")
+}
+
+// metadataFlags has the keys of the flags that travel in a submission's metadata.
+var metadataFlags = map[string]string{
+	"priority": submission.PriorityKey, "max-retries": submission.MaxRetriesKey, "retry-errors": submission.RetryErrorsKey,
 }
 
 // submit submits the command that words name, and returns the submission's id.
@@ -108,11 +114,13 @@ func (o *submitOptions) submit(cmd *cobra.Command, c *client.Client, words []str
 			return "", err
 		}
 	}
-	if cmd.Flags().Changed("priority") {
-		if r.Metadata == nil {
-			r.Metadata = make(map[string]string)
+	for name, key := range metadataFlags {
+		if flag := cmd.Flag(name); flag.Changed {
+			if r.Metadata == nil {
+				r.Metadata = make(map[string]string)
+			}
+			r.Metadata[key] = flag.Value.String()
 		}
-		r.Metadata[submission.PriorityKey] = strconv.Itoa(o.priority)
 	}
 	if o.workingDir != "" {
 		r.RuntimeEnv = r.RuntimeEnv.With("working_dir", o.workingDir)

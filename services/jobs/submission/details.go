@@ -1,5 +1,7 @@
 package submission
 
+import "slices"
+
 // The values of Details.Type.
 const (
 	TypeSubmission = "SUBMISSION"
@@ -29,6 +31,11 @@ type Details struct {
 	ExitCode   *int              `json:"driver_exit_code"`
 	// AgentAddress is always null, because only the owner has an HTTP API for the submission.
 	AgentAddress *string `json:"driver_agent_http_address"`
+	// The following fields are as in Record and Request. Ray lacks them, and its clients ignore them.
+	Owner      string    `json:"owner_node_id,omitempty"`
+	Attempt    int       `json:"attempt,omitempty"`
+	MaxRetries int       `json:"max_retries,omitempty"`
+	Earlier    []Attempt `json:"earlier_attempts,omitempty"`
 }
 
 // DriverInfo describes a program that has called init.
@@ -48,6 +55,16 @@ func (r Record) Details() Details {
 		ErrorType: unlessZero(r.ErrorType), StartMS: r.StartMS, EndMS: unlessZero(r.EndMS), Metadata: r.Request.Metadata, RuntimeEnv: r.Request.RuntimeEnv,
 		Node: unlessZero(r.Node), ExitCode: r.ExitCode,
 	}
+	if r.UID != "" {
+		d.Owner, d.Attempt = r.Owner.Node, r.Attempt()
+	}
+	if r.Movable() {
+		d.MaxRetries = r.Request.MaxRetries()
+	}
+	for _, a := range r.Earlier {
+		a.Log = Log{}
+		d.Earlier = append(d.Earlier, a)
+	}
 	if r.Driver != nil {
 		d.JobID = &r.Driver.ID
 	}
@@ -58,6 +75,11 @@ func (r Record) Details() Details {
 		d.RuntimeEnv = RuntimeEnv{}
 	}
 	return d
+}
+
+// HasJob reports whether a job belongs to the last driver of some attempt.
+func (d Details) HasJob(id string) bool {
+	return d.JobID != nil && *d.JobID == id || slices.ContainsFunc(d.Earlier, func(a Attempt) bool { return a.JobID == id })
 }
 
 func unlessZero[T comparable](value T) *T {

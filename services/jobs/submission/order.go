@@ -95,7 +95,7 @@ func Queues(all []Stored) map[Owner][]Place {
 }
 
 // Queued reports whether the submission waits in its owner's queue.
-func (r Record) Queued() bool { return r.Status == Pending && r.Arrival != 0 }
+func (r Record) Queued() bool { return !r.Status.Final() && r.Arrival != 0 && r.Supervisor == nil }
 
 // DetailsIn is like Details. If the submission is in the sorted queue of its owner, the message says what is ahead.
 func (r Record) DetailsIn(queue []Place) Details {
@@ -117,7 +117,7 @@ func (r Record) DetailsIn(queue []Place) Details {
 	if ahead > namedMax {
 		names = append(names, fmt.Sprintf("and %d more", ahead-namedMax))
 	}
-	d.Message = fmt.Sprintf("Job has not started yet. It has priority %d, and ", queue[at].Priority)
+	d.Message = fmt.Sprintf("%s has not started yet. It has priority %d, and ", r.subject(), queue[at].Priority)
 	switch {
 	case ahead > 0:
 		d.Message += "waits behind " + strings.Join(names, ", ") + "."

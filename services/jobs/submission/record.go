@@ -9,8 +9,11 @@ import (
 	"slices"
 )
 
-// FormatVersion is the version of the stored form of a Record. Fields may be added within a version.
-const FormatVersion = 1
+// FormatVersion is the newest version of the stored form of a Record. Fields may be added within a version.
+//
+// A submission of version 1 fails with its owner, and one of version 2 is taken over. A node that knows only version 1 would fail both.
+// A submission that starts at once on its owner and has no retries still gets version 1, so that such a node can read it.
+const FormatVersion = 2
 
 // Status is where a submission stands. Ray's clients fail on any other value.
 type Status string
@@ -48,19 +51,21 @@ const (
 
 // Record is what the control plane keeps of a submission.
 type Record struct {
-	// Version is FormatVersion.
+	// Version is from 1 to FormatVersion.
 	Version int `json:"version"`
 	// Request is what the client has asked for. Its SubmissionID is set.
 	Request Request `json:"request"`
 	// UID is random. It distinguishes the submission from earlier ones with the same id, and names its log.
 	UID string `json:"uid"`
-	// Owner is the node that has accepted the submission. It has the log, and records the submission's progress.
+	// Owner is the node that has accepted the submission or taken it over. It writes the log, and records the submission's progress.
 	Owner Owner `json:"owner"`
+	// Takeovers counts the changes of the owner.
+	Takeovers int `json:"takeovers,omitempty"`
 	// Status, Message and ErrorType say where the submission stands, and why.
 	Status    Status    `json:"status"`
 	Message   string    `json:"message"`
 	ErrorType ErrorType `json:"error_type,omitempty"`
-	// Arrival numbers the submissions of one owner from 1. It is 0 if the submission has left the queue, or never had to wait there.
+	// Arrival numbers the submissions of one owner from 1. In version 1, it is 0 unless the submission is in the queue.
 	Arrival uint64 `json:"arrival,omitempty"`
 	// StopRequested asks the owner to stop the submission.
 	StopRequested bool `json:"stop_requested,omitempty"`
@@ -73,6 +78,14 @@ type Record struct {
 	Driver *DriverInfo `json:"driver,omitempty"`
 	// ExitCode is set if the entrypoint has exited. It is the negative number of a signal that has killed the entrypoint.
 	ExitCode *int `json:"exit_code,omitempty"`
+	// Supervisor is recorded before it may start the entrypoint. It is nil while the current attempt waits, and in version 1.
+	Supervisor *Supervisor `json:"supervisor,omitempty"`
+	// Log is the log of the current attempt. LogOf reads it.
+	Log Log `json:"log,omitzero"`
+	// Earlier has the attempts that were retried, the oldest first.
+	Earlier []Attempt `json:"earlier_attempts,omitempty"`
+	// Packages has the SHA-256 of each uploaded package that is small enough for the control plane, by the package's name.
+	Packages map[string]string `json:"packages,omitempty"`
 }
 
 // Owner identifies one epoch of a node.
@@ -86,6 +99,9 @@ type Owner struct {
 // ID returns the submission's id.
 func (r Record) ID() string { return r.Request.SubmissionID }
 
+// Movable reports whether another node takes the submission over when its owner is lost.
+func (r Record) Movable() bool { return r.Version > 1 }
+
 // Encode returns the stored form of a record.
 func (r Record) Encode() ([]byte, error) { return json.Marshal(r) }
 
@@ -95,7 +111,7 @@ func Decode(data []byte) (Record, error) {
 	err := json.Unmarshal(data, &r)
 	switch {
 	case r.Version > FormatVersion:
-		return Record{}, fmt.Errorf("the record has format %d, and this node reads only format %d: ask a node with a newer version", r.Version, FormatVersion)
+		return Record{}, fmt.Errorf("the record has format %d, and this node reads formats up to %d: ask a node with a newer version", r.Version, FormatVersion)
 	case err != nil:
 		return Record{}, fmt.Errorf("the record is corrupt: %w", err)
 	case r.Version < 1 || !slices.Contains([]Status{Pending, Running, Succeeded, Failed, Stopped}, r.Status):

@@ -30,7 +30,7 @@ type Request struct {
 	JobID string `json:"job_id,omitempty"`
 	// RuntimeEnv is the runtime environment of the entrypoint and of its tasks.
 	RuntimeEnv RuntimeEnv `json:"runtime_env,omitempty"`
-	// Metadata is kept for the client. It also has the priority, under PriorityKey.
+	// Metadata is kept for the client. It also has the options PriorityKey, MaxRetriesKey and RetryErrorsKey.
 	Metadata map[string]string `json:"metadata,omitempty"`
 	// CPUs, GPUs, Memory (in bytes) and Resources are reserved while the entrypoint runs.
 	CPUs      float64            `json:"entrypoint_num_cpus,omitempty"`
@@ -70,6 +70,9 @@ func (r Request) Check() error {
 		return fmt.Errorf("entrypoint_label_selector: %w", err)
 	}
 	if _, err := r.parsePriority(); err != nil {
+		return err
+	}
+	if err := r.checkRetries(); err != nil {
 		return err
 	}
 	if err := r.RuntimeEnv.Check(); err != nil {

@@ -38,7 +38,7 @@ func TestARecordOfFormat1StillOpens(t *testing.T) {
 func TestARecordOfAnotherFormatIsRefused(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		`{"version":2,"status":["a new shape"]}`: "newer version", `{"version":1,"status":"PAUSED"}`: "corrupt", `{}`: "corrupt", `{`: "corrupt",
+		`{"version":3,"status":["a new shape"]}`: "newer version", `{"version":1,"status":"PAUSED"}`: "corrupt", `{}`: "corrupt", `{`: "corrupt",
 	} {
 		if _, err := Decode([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want an error with %q", text, err, want)
@@ -117,23 +117,28 @@ var requests = map[string]string{
 	`"runtime_env":{"env_var":{}}`:                                                                      "did you mean env_vars?",
 	`"runtime_env":{"env_vars":{"A":null}}`:                                                             "has no value",
 	`"runtime_env":{"plugin":1}`:                                                                        "its fields are",
-	`"entrypoint":" "`:                                                                                  "entrypoint",
-	`"entrypoint":"a\u0000"`:                                                                            "NUL",
-	`"submission_id":"a/b"`:                                                                             "submission id",
-	`"submission_id":".."`:                                                                              "submission id",
-	`"submission_id":"a\nb"`:                                                                            "submission id",
-	`"submission_id":"` + strings.Repeat("a", 201) + `"`:                                                "200 bytes",
-	`"entrypoint_num_cpus":-1`:                                                                          "entrypoint_num_cpus",
-	`"entrypoint_num_gpus":1.5`:                                                                         "whole number",
-	`"entrypoint_memory":1e30`:                                                                          "entrypoint_memory",
-	`"entrypoint_resources":{"CPU":1}`:                                                                  "entrypoint_num_cpus",
-	`"entrypoint_resources":{"disk":-1}`:                                                                "disk",
-	`"runtime_env":{"image_uri":"base"}`:                                                                "not supported",
-	`"runtime_env":{"env_vars":{"A":1}}`:                                                                "object of strings",
-	`"runtime_env":{"env_vars":{"A=B":""}}`:                                                             "A=B",
-	`"runtime_env":{"env_vars":{"MOBULA_ROLE":"worker"}}`:                                               "belongs to Mobula",
-	`"runtime_env":{"working_dir":"s3://b/a.zip"}`:                                                      "not a gcs://",
-	`"runtime_env":{"py_modules":["gcs://../a.zip"]}`:                                                   "package name",
+	`"metadata":{"mobula.dev/max-retries":"100","mobula.dev/retry-errors":"true"}`:                      "",
+	`"metadata":{"mobula.dev/max-retries":"-1"}`:                                                        "from 0 to 100",
+	`"metadata":{"mobula.dev/max-retries":"101"}`:                                                       "from 0 to 100",
+	`"metadata":{"mobula.dev/retry-errors":"yes"}`:                                                      "true or false",
+	`"metadata":{"mobula.dev/retry-errors":"true"}`:                                                     "needs a number of retries",
+	`"entrypoint":" "`:                                    "entrypoint",
+	`"entrypoint":"a\u0000"`:                              "NUL",
+	`"submission_id":"a/b"`:                               "submission id",
+	`"submission_id":".."`:                                "submission id",
+	`"submission_id":"a\nb"`:                              "submission id",
+	`"submission_id":"` + strings.Repeat("a", 201) + `"`:  "200 bytes",
+	`"entrypoint_num_cpus":-1`:                            "entrypoint_num_cpus",
+	`"entrypoint_num_gpus":1.5`:                           "whole number",
+	`"entrypoint_memory":1e30`:                            "entrypoint_memory",
+	`"entrypoint_resources":{"CPU":1}`:                    "entrypoint_num_cpus",
+	`"entrypoint_resources":{"disk":-1}`:                  "disk",
+	`"runtime_env":{"image_uri":"base"}`:                  "not supported",
+	`"runtime_env":{"env_vars":{"A":1}}`:                  "object of strings",
+	`"runtime_env":{"env_vars":{"A=B":""}}`:               "A=B",
+	`"runtime_env":{"env_vars":{"MOBULA_ROLE":"worker"}}`: "belongs to Mobula",
+	`"runtime_env":{"working_dir":"s3://b/a.zip"}`:        "not a gcs://",
+	`"runtime_env":{"py_modules":["gcs://../a.zip"]}`:     "package name",
 }
 
 func checkRequest(text string) error {

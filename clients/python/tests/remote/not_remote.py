@@ -8,7 +8,7 @@ NOT_REMOTE = {
         "test_poller.py", "test_zygote.py",
     ],
     "They test commands or start nodes with commands, and then use the node's directory or its HTTP port.": [
-        "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions.py", "test_inspect.py", "test_autoscaler.py",
+        "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions*.py", "test_inspect.py", "test_autoscaler.py",
         "switch/*",
         "test_other_nodes.py", "test_reclaiming.py", "test_runtime_env_conda.py", "test_cluster_sharing.py",
     ],

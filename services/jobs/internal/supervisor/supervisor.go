@@ -16,7 +16,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -32,7 +31,7 @@ import (
 const (
 	// driversInterval is how often the file of the drivers is read.
 	driversInterval = 200 * time.Millisecond
-	// outputBytes is the most output in one report. It is below the size at which a value goes into the object store.
+	// outputBytes is the most output in one report. In base64, it is below the size at which a value goes into the object store.
 	outputBytes = 64 << 10
 	// drainTimeout is how long output is awaited after all subprocesses have exited. Only a process that got the pipe by another way can
 	// still hold it open.
@@ -55,16 +54,12 @@ type Spec struct {
 	Port Port
 }
 
-// Report is one item of the stream that Run returns. Exactly one field is set.
-type Report struct {
-	// Output is what the entrypoint, or the setup of its environment, has written.
-	Output []byte
-	// Started says that the entrypoint runs.
-	Started *Started
-	// Driver says that a program has called init.
-	Driver *Driver
-	// End is the last report.
-	End *End
+// Process describes the worker of a supervisor.
+type Process struct {
+	// Node and Job are ids in hexadecimal.
+	Node, Job string
+	// PID is the process id.
+	PID int
 }
 
 // Started describes an entrypoint that has started.
@@ -87,20 +82,26 @@ type End struct {
 	Code int
 	// Failure and Message say why the entrypoint has not started.
 	Failure, Message string
+	// AtMS is the time, in Unix milliseconds.
+	AtMS int64
 }
 
 // supervisor is the actor's state.
 type supervisor struct {
-	spec          Spec
-	node, nodeDir string
-	root          string // the private directory
-	stopping      context.Context
-	stop          context.CancelFunc
+	spec     Spec
+	process  Process
+	nodeDir  string
+	journal  *journal
+	start    sync.Once
+	root     string // the private directory
+	stopping context.Context
+	stop     context.CancelFunc
 }
 
 func newSupervisor(ctx context.Context, spec Spec) (*supervisor, error) {
 	task, _ := mobula.Task(ctx)
-	s := &supervisor{spec: spec, node: task.NodeID, nodeDir: filepath.Dir(strings.TrimPrefix(mobula.NodeAddress(ctx), "unix:"))}
+	s := &supervisor{spec: spec, journal: newJournal(keptBytes), nodeDir: filepath.Dir(strings.TrimPrefix(mobula.NodeAddress(ctx), "unix:"))}
+	s.process = Process{Node: task.NodeID, Job: task.JobID, PID: os.Getpid()}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	parent := filepath.Join(s.nodeDir, "runtime", ".submissions") // The node empties "runtime" when it starts.
 	removeAbandoned(parent)
@@ -131,35 +132,32 @@ func (s *supervisor) receive(name string, part []byte) error {
 
 func (s *supervisor) packagePath(name string) string { return filepath.Join(s.root, "packages", name) }
 
-// run sets up the environment, runs the entrypoint, and yields what happens. If the reader leaves, the entrypoint is stopped.
-func (s *supervisor) run() iter.Seq[Report] {
-	return func(yield func(Report) bool) {
-		reports := make(chan Report)
-		go func() {
-			defer close(reports)
-			end := s.runWithOutput(reports)
-			_ = os.RemoveAll(s.root) // If the entrypoint has left something that cannot be removed, the next supervisor tries again.
-			reports <- Report{End: &end}
-		}()
-		wanted := true
-		for r := range reports {
-			if wanted = wanted && yield(r); !wanted {
-				s.stop()
-			}
-		}
-	}
+// poll starts the run unless it has been started, and returns its next report. The run continues while no owner polls.
+func (s *supervisor) poll(c Cursor) (Report, error) {
+	s.start.Do(func() { go s.run() }) // The goroutine stops with the process at the latest.
+	ctx, cancel := context.WithTimeout(context.Background(), PollWait)
+	defer cancel()
+	return s.journal.read(ctx, c)
 }
 
-// runWithOutput returns after all output has been reported.
-func (s *supervisor) runWithOutput(reports chan<- Report) End {
+// run sets up the environment, runs the entrypoint, and writes what happens into the journal.
+func (s *supervisor) run() {
+	end := s.runWithOutput()
+	_ = os.RemoveAll(s.root) // If the entrypoint has left something that cannot be removed, the next supervisor tries again.
+	end.AtMS = time.Now().UnixMilli()
+	s.journal.note(Report{End: &end})
+}
+
+// runWithOutput returns after all output is in the journal.
+func (s *supervisor) runWithOutput() End {
 	source, output, err := os.Pipe()
 	if err != nil {
 		return End{Failure: string(submission.CommandStartError), Message: "The entrypoint could not be started: " + err.Error()}
 	}
 	exited := make(chan struct{})
 	var copying sync.WaitGroup
-	copying.Go(func() { copyOutput(source, exited, reports) })
-	end := s.runEntrypoint(output, reports)
+	copying.Go(func() { copyOutput(source, exited, s.journal) })
+	end := s.runEntrypoint(output)
 	close(exited)
 	_ = output.Close()                                       // A pipe has nothing to flush.
 	_ = source.SetReadDeadline(time.Now().Add(drainTimeout)) // Pipes have deadlines on all supported systems.
@@ -168,8 +166,9 @@ func (s *supervisor) runWithOutput(reports chan<- Report) End {
 	return end
 }
 
-// copyOutput reports what arrives in a pipe. The time for which a slow reader of the reports delays it does not count against drainTimeout.
-func copyOutput(source *os.File, exited <-chan struct{}, reports chan<- Report) {
+// copyOutput logs what arrives in a pipe. The time for which a slow reader of the journal delays it does not count against drainTimeout.
+func copyOutput(source *os.File, exited <-chan struct{}, log *journal) {
+	var text textFilter
 	buffer := make([]byte, outputBytes)
 	for {
 		n, err := source.Read(buffer)
@@ -177,9 +176,10 @@ func copyOutput(source *os.File, exited <-chan struct{}, reports chan<- Report) 
 			n = readWithoutWaiting(source, buffer)
 		}
 		if n <= 0 {
+			log.write(text.rest())
 			return
 		}
-		reports <- Report{Output: append([]byte(nil), buffer[:n]...)}
+		log.write(text.convert(buffer[:n]))
 		select {
 		case <-exited:
 			_ = source.SetReadDeadline(time.Now().Add(drainTimeout))
@@ -196,7 +196,7 @@ func readWithoutWaiting(pipe *os.File, buffer []byte) (n int) {
 	return n
 }
 
-func (s *supervisor) runEntrypoint(output *os.File, reports chan<- Report) End {
+func (s *supervisor) runEntrypoint(output *os.File) End {
 	c, err := s.prepare(output)
 	if err != nil {
 		return End{Failure: string(submission.SetupFailure), Message: fmt.Sprintf("runtime_env setup failed: %v", err)}
@@ -207,10 +207,8 @@ func (s *supervisor) runEntrypoint(output *os.File, reports chan<- Report) End {
 	}
 	exited := make(chan struct{})
 	var watching sync.WaitGroup
-	watching.Go(func() { // A slow reader of the reports must not delay a stop.
-		reports <- Report{Started: &Started{Node: s.node, Grace: c.grace}}
-		s.watchDrivers(exited, reports)
-	})
+	s.journal.note(Report{Started: &Started{Node: s.process.Node, Grace: c.grace}})
+	watching.Go(func() { s.watchDrivers(exited) })
 	code := tree.wait(s.stopping)
 	close(exited)
 	watching.Wait()
@@ -218,7 +216,7 @@ func (s *supervisor) runEntrypoint(output *os.File, reports chan<- Report) End {
 }
 
 // watchDrivers reports the last driver whenever that changes, and once more after the entrypoint has exited.
-func (s *supervisor) watchDrivers(exited <-chan struct{}, reports chan<- Report) {
+func (s *supervisor) watchDrivers(exited <-chan struct{}) {
 	tick := time.NewTicker(driversInterval)
 	defer tick.Stop()
 	var known Driver
@@ -230,7 +228,7 @@ func (s *supervisor) watchDrivers(exited <-chan struct{}, reports chan<- Report)
 		}
 		if d, ok := lastDriver(filepath.Join(s.root, "drivers")); ok && d != known {
 			known = d
-			reports <- Report{Driver: &d}
+			s.journal.note(Report{Driver: &d})
 		}
 	}
 }

@@ -74,6 +74,8 @@ class JobSubmissionClient:
         entrypoint_resources: Mapping[str, float] | None = None,
         entrypoint_label_selector: Mapping[str, str] | None = None,
         priority: int | None = None,
+        max_retries: int | None = None,
+        retry_errors: bool | None = None,
     ) -> str:
         """Submits a command, and returns the submission's id without waiting for the command to start.
 
@@ -89,12 +91,15 @@ class JobSubmissionClient:
             entrypoint_resources: custom resources to reserve for the command itself.
             entrypoint_label_selector: conditions on the labels of the command's node.
             priority: the priority of the submission and of its job, from -9 to 9. Higher goes first, and the default is 0.
+            max_retries: how often the command runs again if its node is lost or it is killed for lack of memory, from 0 to 100.
+            retry_errors: whether the retries are also used if the command fails by itself.
 
         Raises:
             TypeError, ValueError: the runtime environment is not valid, or too large.
         """
-        if priority is not None:
-            metadata = {**(metadata or {}), "mobula.dev/priority": str(priority)}
+        for key, value in {"priority": priority, "max-retries": max_retries, "retry-errors": retry_errors}.items():
+            if value is not None:
+                metadata = {**(metadata or {}), f"mobula.dev/{key}": str(value).lower()}
         request = {
             "entrypoint": entrypoint,
             "submission_id": submission_id or job_id,

@@ -75,6 +75,7 @@ class JobDetails:
         driver_node_id: the node on which the entrypoint runs.
         driver_agent_http_address: always None.
         driver_exit_code: the entrypoint's exit code, or the negative number of the signal that has killed it.
+        attempt: the number of a submission's current or last attempt, from 1.
     """
 
     type: JobType = JobType.SUBMISSION
@@ -92,6 +93,7 @@ class JobDetails:
     driver_node_id: str | None = None
     driver_agent_http_address: str | None = None
     driver_exit_code: int | None = None
+    attempt: int | None = None
 
 
 JobInfo = JobDetails
