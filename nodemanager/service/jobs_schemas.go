@@ -5,8 +5,10 @@ import (
 	"encoding/hex"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/contract"
 )
@@ -23,8 +25,8 @@ type keptSchemas struct {
 // putSchema records the schema of a module that one of the job's processes serves. It returns an error if the schema does not match the
 // caller's contract. The caller must not hold the lock.
 func (jt *jobTable) putSchema(j *job, q *mobulav1.ServedModule) *mobulav1.ErrorValue {
-	s, err := contract.ReadSchema(q.GetSchema())
-	if err != nil {
+	s := new(schemav1.Schema)
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal([]byte(q.GetSchema()), s); err != nil {
 		return &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the schema of " + q.GetFile() + " cannot be read: " + err.Error(),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "generate it again",
