@@ -382,15 +382,16 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		GPUVariable: capacity.gpuVariable, GPUMonitor: capacity.gpuMonitor, JobBytes: a.cfg.Limits.JobBytes, JobTasks: a.cfg.Limits.JobTasks,
 	}
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
-	if a.cluster != nil {
-		a.cluster.Configure(&cfg)
-	} else if durable, ok := a.control.(configurer); ok {
-		durable.Configure(&cfg)
-	}
 	cfg.CollectHandles = true
 	cfg.CheckMachine = newMachineCheck(a.cfg.Dir, spillDir).problems
 	cfg.OfferTools = func(tools service.Tools) { a.tools.Store(&tools) }
-	a.node, err = service.New(cfg)
+	start := service.NewEmbedded
+	if a.cluster != nil {
+		start = a.cluster.NewNode
+	} else if durable, ok := a.control.(nodeStarter); ok {
+		start = durable.NewNode
+	}
+	a.node, err = start(cfg)
 	return err
 }
 

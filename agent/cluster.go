@@ -42,8 +42,8 @@ type Cluster interface {
 	// Connect opens the cluster port and returns the node's connection to the control plane. local is the connection to the API socket.
 	// hasLeader is false if the control plane has no quorum yet.
 	Connect(ctx context.Context, local *grpc.ClientConn) (control grpc.ClientConnInterface, hasLeader bool, err error)
-	// Configure gives the node manager its network.
-	Configure(*service.Config)
+	// NewNode starts the node manager with its network.
+	NewNode(service.Config) (*service.Node, error)
 	// Serve lets other nodes reach the node manager, and starts the heartbeats. If hasLeader is true, it waits up to a few seconds for the
 	// first heartbeat.
 	Serve(node *service.Node, state *stateapi.Server, hasLeader bool)
@@ -84,9 +84,9 @@ type ControlPlane interface {
 	Close() error
 }
 
-// configurer is a ControlPlane that also gives the node manager what only a durable node needs.
-type configurer interface {
-	Configure(*service.Config)
+// nodeStarter is the ControlPlane of a durable node, which needs more than an embedded node manager.
+type nodeStarter interface {
+	NewNode(service.Config) (*service.Node, error)
 }
 
 // openAlone opens the control plane of a standalone node.

@@ -38,7 +38,6 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/internal/registry"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -263,8 +262,8 @@ func (c *cluster) awaitServed(ctx context.Context) error {
 	}
 }
 
-// Configure implements agent.Cluster.
-func (c *cluster) Configure(cfg *service.Config) {
+// NewNode implements agent.Cluster.
+func (c *cluster) NewNode(cfg service.Config) (*service.Node, error) {
 	labels := make(map[string]string)
 	maps.Copy(labels, cfg.Labels)
 	labels[roleLabel], labels[addressLabel] = "member", hostOf(c.address)
@@ -274,7 +273,7 @@ func (c *cluster) Configure(cfg *service.Config) {
 	labels[lease.Label], cfg.ExtraLease = c.lease.String(), c.lease-lease.Shortest
 	cfg.Network, cfg.NetworkAddress, cfg.Labels = c, c.address, labels
 	cfg.ClusterID, cfg.HeartbeatInterval = c.identity.ClusterID(), heartbeatInterval
-	cfg.Archiver = artifact.Tar{}
+	return service.New(cfg)
 }
 
 // Dial implements service.Network.

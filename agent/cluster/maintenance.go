@@ -13,7 +13,6 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 )
 
@@ -35,8 +34,8 @@ func OpenAlone(ctx context.Context, host agent.Host) (agent.ControlPlane, error)
 // standalone is the control plane of a durable node without peers.
 type standalone struct{ agent.ControlPlane }
 
-// Configure lets the node manager store the working directories of detached actors.
-func (standalone) Configure(cfg *service.Config) { cfg.Archiver = artifact.Tar{} }
+// NewNode starts a node manager that can keep detached actors over a restart.
+func (standalone) NewNode(cfg service.Config) (*service.Node, error) { return service.New(cfg) }
 
 func replicaConfig(host agent.Host) replica.Config {
 	cfg := replica.Config{Config: host.Control, Shards: host.Config.Shards}

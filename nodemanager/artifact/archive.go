@@ -16,8 +16,8 @@ var errNoArchiver = errors.New("a node that is embedded in a program exchanges n
 type Archiver interface {
 	// Pack writes the archive of a directory.
 	Pack(w io.Writer, dir string) error
-	// Unpack extracts an archive below root. It fails if an entry points outside root.
-	Unpack(root *os.Root, r io.Reader) error
+	// Unpack extracts an archive into a directory. It fails if an entry points outside the directory.
+	Unpack(dir string, r io.Reader) error
 }
 
 // Tar is the format in which nodes exchange and store snapshots.
@@ -30,8 +30,15 @@ func (Tar) Pack(w io.Writer, dir string) error {
 }
 
 // Unpack implements Archiver.
-func (Tar) Unpack(root *os.Root, r io.Reader) error {
-	archive := tar.NewReader(r)
+func (Tar) Unpack(dir string, r io.Reader) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unpack(root, tar.NewReader(r)), root.Close())
+}
+
+func unpack(root *os.Root, archive *tar.Reader) error {
 	for {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {

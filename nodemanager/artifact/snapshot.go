@@ -120,12 +120,7 @@ func (c *Cache) Unarchive(name string, archive []byte) error {
 		return err
 	}
 	defer os.RemoveAll(work) //nolint:errcheck // it exists only if it was not renamed
-	root, err := os.OpenRoot(work)
-	if err != nil {
-		return err
-	}
-	err = c.archiver.Unpack(root, bytes.NewReader(archive))
-	if err := errors.Join(err, root.Close()); err != nil {
+	if err := c.archiver.Unpack(work, bytes.NewReader(archive)); err != nil {
 		return err
 	}
 	target := filepath.Join(c.dir, name)

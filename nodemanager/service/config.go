@@ -9,7 +9,6 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/telemetry"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -41,8 +40,6 @@ type Config struct {
 	ExtraLease time.Duration
 	// Persistent says that the node's directory, and the control plane's data if this node has it, are used again after a restart.
 	Persistent bool
-	// Archiver packs working directories. A node needs it if it has a Network or is Persistent.
-	Archiver artifact.Archiver
 	// ClusterID is the same on all nodes of a cluster. It is nil outside a cluster.
 	ClusterID []byte
 	// Secret is what a driver on the socket must present. If it is empty, only the driver of ServeOwner is admitted.

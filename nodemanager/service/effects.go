@@ -94,7 +94,7 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 			n.loop.sendAndSignal(w, mobulav1.FrameKind_FRAME_KIND_REVOKE, &mobulav1.Revoke{Lane: e.Lane.Number()})
 		}
 	case scheduler.Spillback:
-		n.spillback.forwardExcess(e.Class)
+		n.cluster.forwardExcess(e.Class)
 	case scheduler.Overdue:
 		n.spillback.reportOverdue(e.Class)
 	case scheduler.Unplaceable:

@@ -11,7 +11,7 @@ import (
 // lifecycleEffect routes one effect of the lifecycle machine.
 func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 	if e.Executor != nil {
-		if l := linkBehind(e.Executor); l != nil && n.linkEffect(l, e) {
+		if l := linkBehind(e.Executor); l != nil && n.cluster.effect(l, e) {
 			return
 		}
 	}

@@ -29,7 +29,7 @@ func (n *Node) frames(s *session) error {
 func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error {
 	if s.link != nil {
 		defer n.remote.dropTemporaryHolds()
-		if done, err := n.linkFrame(s, kind, payload); done {
+		if done, err := n.cluster.frame(s, kind, payload); done {
 			return err
 		}
 	}

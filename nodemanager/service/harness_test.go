@@ -18,7 +18,6 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
@@ -56,7 +55,6 @@ func open(t testing.TB, change ...func(*Config)) *world {
 		c(&cfg)
 	}
 	var err error
-	cfg.Archiver = artifact.Tar{}
 	w.n, err = newNode(cfg, func(n *Node) (processes, error) {
 		checkAfterEvents(t, n)
 		w.procs.serve(n)
@@ -387,6 +385,6 @@ func (*procs) FlushOutput(id.Worker) {}
 // bareNode returns a node that has its components and an object directory, but no scheduler, goroutines or workers.
 func bareNode() *Node {
 	n := &Node{shared: &shared{dir: ownership.New(ownership.Seed{})}}
-	n.wire(func() {})
+	n.wire(func() {}, nil)
 	return n
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
@@ -91,29 +90,9 @@ type Node struct {
 	statusBoard    *statusBoard
 	sessions       *sessionServer
 
+	cluster      clusterRoutes      // empty in an embedded node
 	wake         *time.Timer        // calls tick
 	schedEffects []scheduler.Effect // reused by schedulerEffects
-}
-
-// New starts a node. The caller must close it.
-func New(cfg Config) (*Node, error) { return newNode(cfg, openPool) }
-
-// newNode starts a node whose worker processes come from the pool that open returns.
-func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	sh, err := newShared(ctx, cfg)
-	if err != nil {
-		cancel()
-		return nil, fmt.Errorf("configure node: %w", err)
-	}
-	n := &Node{shared: sh}
-	n.wire(cancel)
-	n.wireUpward()
-	if err := n.start(open); err != nil {
-		cancel()
-		return nil, fmt.Errorf("configure node: %w", err)
-	}
-	return n, nil
 }
 
 // start opens the worker pool, starts the node's goroutines, and registers the node with the control plane.
@@ -148,18 +127,8 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		if n.cfg.GPUMonitor != nil {
 			n.loop.goBackground(func() { n.usage.watchGPUs(pool) })
 		}
-		if n.cfg.Network != nil {
-			n.loop.goBackground(n.watcher.run)
-			n.loop.goBackground(n.reachability.run)
-			n.loop.goBackground(n.detachedGroups.run)
-		} else if n.cfg.Persistent {
-			n.loop.goBackground(n.durable.claimAllOwnerless)
-		}
-		if n.cfg.HeartbeatInterval > 0 {
-			n.loop.goBackground(n.fencer.run)
-		}
-		if n.cfg.Persistent {
-			n.durableFiles.collectLater()
+		if n.cluster.start != nil {
+			n.cluster.start()
 		}
 		if n.cfg.CollectHandles {
 			n.loop.goBackground(n.collector.run)
@@ -223,7 +192,7 @@ func (n *Node) Membership() Membership {
 	return Membership{loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles}
 }
 
-// ServeNode serves a connection from another node until it closes.
+// ServeNode serves a connection from another node until it closes. The node must have a Network.
 func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 	switch protocol {
 	case ProtocolSession:
@@ -231,7 +200,7 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 	case ProtocolBulk:
 		stop := context.AfterFunc(n.ctx, func() { _ = nc.Close() }) // Closing makes Serve return.
 		defer stop()
-		return transfer.Serve(nc, n.transferSource)
+		return n.cluster.serveBulk(nc)
 	default:
 		return errors.Join(fmt.Errorf("a node does not speak %q", protocol), nc.Close())
 	}

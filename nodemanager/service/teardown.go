@@ -79,7 +79,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 		}
 		switch w := s.worker; {
 		case s.link != nil:
-			n.linkEnded(s.link, mayHaveRecords, err)
+			n.cluster.linkEnded(s.link, mayHaveRecords, err)
 		case w == nil:
 			n.jobs.driverGone(s.job, err)
 		default:

@@ -15,13 +15,13 @@ import (
 )
 
 // wire creates the components, lowest layer first. stop cancels the context of the node.
-func (n *Node) wire(stop context.CancelFunc) {
+func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.loop = &eventLoop{shared: n.shared, stop: stop, sessions: make(map[ownership.Session]*session)}
 	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, nodeLock{n.loop}, n.log)
 	n.status = &nodeStatus{shared: n.shared, reserved: make(chan struct{}, 1), recorder: n.recorder}
 	n.fanout = stateapi.NewPeers(n.ctx, n.id, n.stateDialer(), n.limits.peer, n.recorder, nodeLock{n.loop})
 	n.artifacts = artifact.New(artifact.Config{
-		NodeDir: n.directory(), Logger: n.log, Archiver: n.cfg.Archiver,
+		NodeDir: n.directory(), Logger: n.log, Archiver: archiver,
 		Connect: func(node id.Node, address string) artifact.Peer { return n.transferClient(node, address) },
 	})
 	n.running = new(runningTasks)

@@ -1,0 +1,88 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// clusterRoutes are the entry points of the code that a node runs only if it has a Network or is Persistent. NewEmbedded does not set them, so
+// the linker leaves that code out of users' executables. The routes are part of Node, and not a component.
+type clusterRoutes = struct {
+	start         func() // starts the goroutines, with the lock held
+	frame         func(s *session, kind mobulav1.FrameKind, payload []byte) (handled bool, err error)
+	effect        func(l *link, e lifecycle.Effect) (handled bool)
+	linkEnded     func(l *link, mayHaveRecords bool, err error)
+	forwardExcess func(*scheduler.Class)
+	serveBulk     func(net.Conn) error
+}
+
+// New starts a node. The caller must close it.
+func New(cfg Config) (*Node, error) { return newNode(cfg, openPool) }
+
+// NewEmbedded is like New, for a node that has no peers and keeps nothing after it stops.
+func NewEmbedded(cfg Config) (*Node, error) {
+	if cfg.Network != nil || cfg.Persistent || cfg.HeartbeatInterval > 0 {
+		return nil, errors.New("configure node: an embedded node can neither join a cluster nor be persistent")
+	}
+	_, start, err := assemble(cfg, nil, openPool)
+	if err != nil {
+		return nil, err
+	}
+	return start()
+}
+
+// newNode starts a node whose worker processes come from the pool that open returns.
+func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
+	n, start, err := assemble(cfg, artifact.Tar{}, open)
+	if err != nil {
+		return nil, err
+	}
+	n.cluster = clusterRoutes{
+		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,
+		serveBulk: func(nc net.Conn) error { return transfer.Serve(nc, n.transferSource) },
+	}
+	n.cluster.start = func() {
+		if n.cfg.Network != nil {
+			n.loop.goBackground(n.watcher.run)
+			n.loop.goBackground(n.reachability.run)
+			n.loop.goBackground(n.detachedGroups.run)
+		} else if n.cfg.Persistent {
+			n.loop.goBackground(n.durable.claimAllOwnerless)
+		}
+		if n.cfg.HeartbeatInterval > 0 {
+			n.loop.goBackground(n.fencer.run)
+		}
+		if n.cfg.Persistent {
+			n.durableFiles.collectLater()
+		}
+	}
+	return start()
+}
+
+// assemble creates a node's components. The caller must then call start.
+func assemble(cfg Config, archiver artifact.Archiver, open func(*Node) (processes, error)) (n *Node, start func() (*Node, error), err error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	sh, err := newShared(ctx, cfg)
+	if err != nil {
+		cancel()
+		return nil, nil, fmt.Errorf("configure node: %w", err)
+	}
+	n = &Node{shared: sh}
+	n.wire(cancel, archiver)
+	n.wireUpward()
+	return n, func() (*Node, error) {
+		if err := n.start(open); err != nil {
+			cancel()
+			return nil, fmt.Errorf("configure node: %w", err)
+		}
+		return n, nil
+	}, nil
+}
