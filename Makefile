@@ -17,6 +17,8 @@ GO_BUILD ?= CGO_ENABLED=0 go build -trimpath
 STAGES ?=
 # Flags of the demo.
 DEMO_FLAGS ?=
+# The folder of Markdown files that `make search-demo` searches.
+DOCUMENTS ?= docs/concepts
 
 # Go's compiler takes about a sixth less time when it collects garbage less often.
 FAST_GO = GOGC=400
@@ -45,6 +47,11 @@ demo: build ## Run the main example on real input, an index of the Go toolchain'
 	@go run ./examples/wordindex $(DEMO_RECORD:%=-history %) $(DEMO_FLAGS)
 	@echo "==> a report of this run, to open in a browser"
 	@bin/mobula report $(DEMO_RECORD:%=--history-dir %) --output bin/demo-report.html
+
+.PHONY: search-demo
+search-demo: search-example ## Start a semantic search service in TypeScript, Go and Python. It installs torch.
+	@echo "==> load the model, and index $(DOCUMENTS)"
+	@$(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv-libraries/bin/python" exec node examples/search/web/dist/server.js "$(DOCUMENTS)"
 
 .PHONY: test
 test: ## Install what is needed, and run the tests of the runtime and of the Go, Python and TypeScript clients.

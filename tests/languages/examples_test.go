@@ -113,6 +113,21 @@ func TestAWebServerInTypeScriptHasGoDraw(t *testing.T) {
 	}
 }
 
+// `make search-test` runs this example, because it needs torch.
+func TestTheSearchServiceMatchesItsStubs(t *testing.T) {
+	t.Parallel()
+	_, env, python := setUp(t)
+	example(t, filepath.Join("search", "web"))
+	dir := filepath.Join("..", "..", "examples", "search")
+	want, err := os.ReadFile(filepath.Join(dir, "model.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := run(t, dir, env, python, "-m", "mobula.gen", "model"); strings.TrimSpace(got) != strings.TrimSpace(string(want)) {
+		t.Errorf("model.json is stale; the schema of model.py is:\n%s", got)
+	}
+}
+
 func TestAServiceInGoAsksPythonAndTypeScript(t *testing.T) {
 	t.Parallel()
 	_, env, python := setUp(t)

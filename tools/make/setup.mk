@@ -118,3 +118,9 @@ clients/typescript/dist/index.js: clients/typescript/node_modules/.built $(shell
 	@echo "==> tsc: clients/typescript"
 	@npm --prefix clients/typescript run --silent build
 	@touch $@
+
+.PHONY: search-example
+search-example: python typescript .venv-libraries/built
+	@echo "==> build examples/search"
+	@$(FAST_GO) $(GO_BUILD) -o examples/search/web/dist/search ./examples/search
+	@cd examples/search/web && npm install --silent --ignore-scripts --no-package-lock --no-audit --no-fund && npm run --silent build

@@ -129,7 +129,7 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients switch test_gvisor.py test_lease_versions.py test_node_limits.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients search_service switch test_gvisor.py test_lease_versions.py test_node_limits.py test_random_programs.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
@@ -138,6 +138,10 @@ limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 a
 .PHONY: soak-test
 soak-test: python ## Check what thousands of rounds of mixed work leave behind.
 	@$(call pytest-in,.venv,MOBULA_SOAK=2000) tests/test_soak.py
+
+.PHONY: search-test
+search-test: search-example ## Keep examples/search under load while each node is drained, killed and restarted. LOAD_SECONDS is 600 by default.
+	@$(call pytest-in,.venv-libraries,MOBULA_LOAD_SECONDS=$(or $(LOAD_SECONDS),600)) -s -m slow tests/search_service
 
 .PHONY: hypothesis-test
 hypothesis-test: python ## Run the property tests of the Python client with new random examples.
@@ -178,7 +182,7 @@ ray-conformance-%: $(RAY_NEEDS) ## Run a quarter of the conformance suite on rea
 	  $(or $(shell ls clients/python/tests/conformance/test_*.py | awk 'NR % 4 + 1 == "$*"'),$(error there is no target $@))
 
 .PHONY: typescript-long
-typescript-long: python typescript ## Install the npm package from a git URL, and beside other versions of its dependencies.
+typescript-long: python typescript ## Install the npm package from a git URL, beside other versions of its dependencies, and in Next.js.
 	@$(NODE_TEST) npm --prefix clients/typescript run --silent test-slow
 
 .PHONY: dashboard-long
