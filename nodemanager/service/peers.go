@@ -141,7 +141,6 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
 		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true, LanguageVersion: j.workers.host.version,
 		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "", Priority: j.budget.priority,
-		Reconnects: j.reconnects,
 	}
 	for name, fingerprint := range j.code.functions {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})
@@ -151,6 +150,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 
 // dial connects to the peer of a link, and opens the link's session.
 func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
+	hello.Reconnects = l.job.reconnects // The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
 	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
 	defer cancel()
 	nc, err := dialPeer(ctx, pl.shared, l.node, l.address, ProtocolSession)

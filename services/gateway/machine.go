@@ -74,6 +74,7 @@ func (m *machine) localHello(ctx context.Context, remote *mobulav1.Hello) (*mobu
 		ProtocolVersion: remote.GetProtocolVersion(), Build: remote.GetBuild(), Language: remote.GetLanguage(), LanguageVersion: remote.GetLanguageVersion(),
 		Program: remote.GetProgram(), Namespace: remote.GetNamespace(), Functions: remote.GetFunctions(), HasExecutable: remote.GetHasExecutable(),
 		ResultCreditBytes: remote.GetResultCreditBytes(), WorkerArgs: remote.GetWorkerArgs(), WantsLogs: remote.GetWantsLogs(), Unpins: remote.GetUnpins(),
+		Reconnects: remote.GetReconnects(), MayMove: remote.GetMayMove(), Previous: remote.GetPrevious(),
 	}
 	maps.Copy(h.WorkerEnv, remote.GetWorkerEnv())
 	token, err := os.ReadFile(filepath.Join(m.nodeDir, "token"))

@@ -232,7 +232,11 @@ func TestHelloDescribesTheNodesMachine(t *testing.T) {
 		hello := d.hello()
 		hello.Role, hello.OwnsNode, hello.Pid, hello.WorkingDir, hello.WorkerArgs = mobulav1.Role_ROLE_NODE, true, 7, "/", []string{"/on/the/laptop", "-e"}
 		hello.Language, hello.LanguageVersion, hello.WorkerEnv = language, "3.13.9", map[string]string{"MOBULA_PYTHON": interpreter, "MOBULA_NODE": interpreter}
+		hello.Reconnects, hello.MayMove, hello.Previous = true, true, []byte("previous")
 		_, got := c.openFake(d, hello)
+		if !got.GetReconnects() || !got.GetMayMove() || string(got.GetPrevious()) != "previous" {
+			t.Errorf("the node does not learn that the driver reconnects: %v", got)
+		}
 		if got.GetRole() != mobulav1.Role_ROLE_DRIVER || got.GetOwnsNode() || got.GetPid() != 0 || got.GetWorkingDir() != dir ||
 			string(got.GetSecret()) != "\xab\xcd" || !slices.Equal(got.GetWorkerArgs(), want) {
 			t.Errorf("got %v", got)
