@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -42,6 +43,8 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"", "infeasible", func(t row) any { return t.GetInfeasible() }},
 		{"ATTEMPT", "attempt", func(t row) any { return t.GetAttempt() }},
 		{"AGE", "submitted", func(t row) any { return stamp(t.GetSubmittedUnixNs()) }},
+		{"WAITED", "", func(t row) any { return waitTime(t) }},
+		{"RAN", "", func(t row) any { return between(t.GetBegunUnixNs(), cmp.Or(t.GetEndedUnixNs(), time.Now().UnixNano())) }},
 		{"PID", "pid", func(t row) any { return process(t.GetPid()) }},
 		{titleNode, "node_id", func(t row) any { return nodeIDOf(t.GetNodeId()) }},
 		{"", "missing_args", func(t row) any { return t.GetMissingArgs() }},
@@ -54,6 +57,18 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"", "parent_task_id", func(t row) any { return hex.EncodeToString(t.GetParentTaskId()) }},
 		{"ERROR", "error", func(t row) any { return t.GetError() }},
 	}
+}
+
+// waitTime returns how long a task has waited for the start of its last attempt, or 0 if that is not known.
+func waitTime(t *mobulav1.TaskInfo) runTime {
+	until := t.GetBegunUnixNs()
+	if t.GetState() == mobulav1.TaskState_TASK_STATE_WAITING || t.GetState() == mobulav1.TaskState_TASK_STATE_QUEUED {
+		until = time.Now().UnixNano()
+	}
+	if until == 0 {
+		return 0
+	}
+	return runTimeOf(max(int64(time.Microsecond), until-t.GetSubmittedUnixNs()))
 }
 
 // taskState returns the state of a task for a table, which tells infeasible tasks from other queued ones.
@@ -201,6 +216,8 @@ func jobColumns() []column[*mobulav1.JobInfo] {
 		{"UNFINISHED TASKS", "tasks", func(j row) any { return j.GetTasks() }},
 		{"WORKERS", "workers", func(j row) any { return j.GetWorkers() }},
 		{"MEMORY", "inline_bytes", func(j row) any { return bytesCount(j.GetInlineBytes()) }},
+		{"", "submission_id", func(j row) any { return j.GetSubmissionId() }},
+		{"", "internal", func(j row) any { return j.GetInternal() }},
 		{"NAMESPACE", "namespace", func(j row) any { return j.GetRecord().GetNamespace() }},
 		{"CAUSE", "cause", func(j row) any { return j.GetRecord().GetCause().GetMessage() }},
 	}

@@ -30,7 +30,7 @@ func (p jobPrefix) resolve(ctx context.Context, c *agent.Client) ([]byte, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	l, err := listJobs(ctx, c, &query{limit: limitMax})
+	l, err := listJobs(ctx, c, &query{limit: limitMax, internal: true})
 	if err != nil {
 		return nil, err
 	}

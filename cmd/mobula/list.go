@@ -38,7 +38,7 @@ type query struct {
 	minSize  size
 
 	actor, worker, parent, node []byte
-	newest, problems            bool
+	newest, problems, internal  bool
 }
 
 func newList() *cobra.Command {
@@ -54,7 +54,7 @@ func newList() *cobra.Command {
 		newListOf("actors", "List actors, including dead ones", actorColumns(), listActors, mobulav1.ActorStatus_name, "job", "class", "newest"),
 		newListOf("objects", "List objects, largest first", objectColumns(), listObjects, mobulav1.ObjectState_name, "job", "min-size"),
 		newListOf("nodes", "List nodes, including dead ones", nodeColumns(), listNodes, nil),
-		newListOf("jobs", "List jobs, including finished ones", jobColumns(), listJobs, mobulav1.JobStatus_name),
+		newListOf("jobs", "List jobs, including finished ones", jobColumns(), listJobs, mobulav1.JobStatus_name, "internal"),
 		newListOf("functions", "List the functions, constructors and methods of Go jobs, with their signatures", functionColumns(), listFunctions, nil, "job"),
 		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
 		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(), listRuntimeEnvs, nil),
@@ -300,7 +300,9 @@ func findNode(ctx context.Context, c *agent.Client, digits string) (*mobulav1.No
 
 func listJobs(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.JobInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListJobsResponse, error) {
-		return c.ListJobs(ctx, &mobulav1.ListJobsRequest{Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.JobStatus(q.state)})
+		return c.ListJobs(ctx, &mobulav1.ListJobsRequest{
+			Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.JobStatus(q.state), HideInternal: !q.internal,
+		})
 	}, (*mobulav1.ListJobsResponse).GetJobs)
 }
 

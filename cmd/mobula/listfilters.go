@@ -37,6 +37,8 @@ func (f *listFilters) addFlag(cmd *cobra.Command, name string, q *query) {
 		flags.Var(&q.minSize, name, "show only objects of at least this size, such as 100MiB")
 	case "newest":
 		flags.BoolVar(&q.newest, name, false, "show the newest first")
+	case "internal":
+		flags.BoolVar(&q.internal, name, false, "also show the jobs that Mobula runs for itself")
 	case "problems":
 		flags.BoolVar(&q.problems, name, false, "show only warnings and errors")
 	}

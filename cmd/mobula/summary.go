@@ -248,10 +248,20 @@ func failureColumns() []column[*mobulav1.FailureGroup] {
 		{"FIRST TASK", "task_id", func(g row) any { return hex.EncodeToString(g.GetError().GetTaskId()) }},
 		{"", "node_id", func(g row) any { return nodeIDOf(g.GetNodeId()) }},
 		{"", "call_site", func(g row) any { return g.GetError().GetCallSite() }},
-		{"ERROR", "", func(g row) any { first, _, _ := strings.Cut(g.GetError().GetMessage(), "\n"); return first }},
+		{"ERROR", "", func(g row) any { return failureHeadline(g) }},
+		{"", "other_messages", func(g row) any { return append([]string{}, g.GetOtherMessages()...) }},
 		{"", "error", func(g row) any { return g.GetError().GetMessage() }},
 		{"", "stack", func(g row) any { return stackOf(g.GetError()) }},
 	}
+}
+
+// failureHeadline returns the first line of a group's first error, and says whether other tasks had other messages.
+func failureHeadline(g *mobulav1.FailureGroup) string {
+	first, _, _ := strings.Cut(g.GetError().GetMessage(), "\n")
+	if len(g.GetOtherMessages()) > 0 {
+		return "(messages differ) " + first
+	}
+	return first
 }
 
 func waitingColumns() []column[*mobulav1.WaitingGroup] {

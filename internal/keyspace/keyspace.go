@@ -36,7 +36,10 @@ const (
 // Supervisors begins the namespace of the job that supervises a submission. The submission's id follows it.
 const Supervisors = Submissions + "/"
 
-// IsReserved reports whether a namespace belongs to the nodes or to a library.
+// Serve is the namespace of Serve's keys, and of the jobs of its proxies and commands.
+const Serve = "mobula.dev/serve"
+
+// IsReserved reports whether a namespace belongs to the nodes or to a library. A job in such a namespace is one of Mobula's own.
 func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Prefix) }
 
 // IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.

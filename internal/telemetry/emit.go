@@ -37,21 +37,32 @@ func (t *Tracer) Emit(s *Span) (traceparent, tracestate string) {
 	if !t.Enabled() {
 		return s.Traceparent, s.Tracestate
 	}
-	return t.emit(s)
+	p, traceparent, tracestate := t.Begin(s)
+	p.End(0)
+	return traceparent, tracestate
 }
 
-// emit is Emit when tracing is on. Where the outcome of sampling is known beforehand, as it is in the node's hot loop, it makes no span
-// of the SDK: it draws an id and leaves the rest to the queue's goroutine.
-func (t *Tracer) emit(s *Span) (traceparent, tracestate string) {
+// Pending is a span that has its id, and whose end may still move. The zero value is a span that nobody records.
+type Pending struct {
+	tracer  *Tracer
+	emitted *emitted
+	sdk     trace.Span // nil unless a sampler had to decide
+}
+
+// Begin is like Emit, but the span is recorded only by the End of the result. Tracing must be on.
+//
+// Where the outcome of sampling is known beforehand, as it is in the node's hot loop, it makes no span of the SDK: it draws an id and leaves
+// the rest to the queue's goroutine.
+func (t *Tracer) Begin(s *Span) (p Pending, traceparent, tracestate string) {
 	parent, ok := parse(s.Traceparent)
 	switch {
 	case !ok:
-		return t.emitSDK(context.Background(), s)
+		return t.beginSDK(context.Background(), s)
 	case !t.parentBased:
-		return t.emitSDK(trace.ContextWithRemoteSpanContext(context.Background(), withState(parent, s.Tracestate)), s)
+		return t.beginSDK(trace.ContextWithRemoteSpanContext(context.Background(), withState(parent, s.Tracestate)), s)
 	case !parent.IsSampled():
 		// The first 55 bytes are the whole of a traceparent, but for what a later version may add.
-		return s.Traceparent[:traceparentSize], cut(s.Tracestate)
+		return Pending{}, s.Traceparent[:traceparentSize], cut(s.Tracestate)
 	}
 	parent = withState(parent, s.Tracestate)
 	span := parent.WithSpanID(newSpanID()).WithRemote(false)
@@ -60,27 +71,40 @@ func (t *Tracer) emit(s *Span) (traceparent, tracestate string) {
 		e.exception = exception(s.Err)
 		e.Err, e.status = nil, sdktrace.Status{Code: codes.Error, Description: text(s.Err.Error())}
 	}
-	t.queue.put(entry{emitted: e})
-	return format(span), stateOf(span)
+	return Pending{tracer: t, emitted: e}, format(span), stateOf(span)
 }
 
-// emitSDK records the span through the provider, ours or the program's own, whose sampler decides.
-func (t *Tracer) emitSDK(ctx context.Context, s *Span) (traceparent, tracestate string) {
+// beginSDK starts the span through the provider, ours or the program's own, whose sampler decides.
+func (t *Tracer) beginSDK(ctx context.Context, s *Span) (p Pending, traceparent, tracestate string) {
 	_, span := t.tracer.Start(ctx, s.name(s.Op), trace.WithSpanKind(s.Op.kind()), trace.WithTimestamp(time.Unix(0, s.Start)))
 	if span.IsRecording() {
-		t.describe(span, &s.Attributes)
-		if s.ArgsReady != 0 {
-			span.AddEvent(argsReady, trace.WithTimestamp(time.Unix(0, s.ArgsReady)))
-		}
-		setError(span, s.Err, trace.WithTimestamp(s.end()))
-		span.End(trace.WithTimestamp(s.end()))
+		p = Pending{tracer: t, emitted: &emitted{Span: *s}, sdk: span}
 	}
 	sc := span.SpanContext()
 	if !sc.IsValid() {
 		// The program's own provider makes no spans.
-		return s.Traceparent, cut(s.Tracestate)
+		return p, s.Traceparent, cut(s.Tracestate)
 	}
-	return format(sc), stateOf(sc)
+	return p, format(sc), stateOf(sc)
+}
+
+// End records the span. It adds a further wait to the span's End and Queued. It must be called at most once.
+func (p Pending) End(waited time.Duration) {
+	e := p.emitted
+	if e == nil {
+		return
+	}
+	e.End, e.Queued = e.End+int64(waited), e.Queued+waited
+	if p.sdk == nil {
+		p.tracer.queue.put(entry{emitted: e})
+		return
+	}
+	p.tracer.describe(p.sdk, &e.Attributes)
+	if e.ArgsReady != 0 {
+		p.sdk.AddEvent(argsReady, trace.WithTimestamp(time.Unix(0, e.ArgsReady)))
+	}
+	setError(p.sdk, e.Err, trace.WithTimestamp(e.end()))
+	p.sdk.End(trace.WithTimestamp(e.end()))
 }
 
 // argsReady names the event at which all of a task's arguments were there.

@@ -26,7 +26,7 @@ type Op uint8
 const (
 	// Submit is the call in the client, until the node has accepted it.
 	Submit Op = iota + 1
-	// Queue is the wait at a node, from the arrival of the call to its dispatch to a worker or to another node, where it queues again.
+	// Queue is the wait at a node, from the arrival of the call until a worker begins it or it goes to another node, where it queues again.
 	Queue
 	// Run is the run of the user's function.
 	Run
@@ -81,7 +81,7 @@ type Attributes struct {
 	Name string
 	// CallSite is "file:line" of the call.
 	CallSite string
-	// Queued is how long the task waited at the node for resources, a worker and its turn, for a Queue and a Run.
+	// Queued is how long the task waited for resources, a worker and its turn, for a Queue and a Run.
 	Queued time.Duration
 	// Link is the traceparent of a related span: for a call of an actor's method, that of the actor's creation.
 	Link string

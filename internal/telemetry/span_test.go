@@ -45,9 +45,10 @@ func TestEmitMakesTheSpanThatTheSDKWouldMake(t *testing.T) {
 	}()
 	rapid.Check(t, func(t *rapid.T) {
 		span := drawSpan(t)
-		fast, fastState := tracer.emit(&span)
+		fast, fastState := tracer.Emit(&span)
 		parent, _ := parse(span.Traceparent)
-		slow, slowState := tracer.emitSDK(trace.ContextWithRemoteSpanContext(context.Background(), withState(parent, span.Tracestate)), &span)
+		pending, slow, slowState := tracer.beginSDK(trace.ContextWithRemoteSpanContext(context.Background(), withState(parent, span.Tracestate)), &span)
+		pending.End(0)
 		if err := tracer.Flush(context.Background()); err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -20,6 +21,8 @@ const (
 	stackMax, messageMax, linkMax = 8 << 10, 2 << 10, 256
 	// chainMax is how many links of an error's chain are kept.
 	chainMax = 8
+	// otherMessagesMax is how many messages a group keeps besides that of its first error.
+	otherMessagesMax = 3
 	// eventTextMax limits the message of an event, in bytes.
 	eventTextMax = 900
 )
@@ -65,6 +68,9 @@ func (fg *failureGroups) add(function string, e *mobulav1.ErrorValue, now int64)
 	if g := fg.byKey[key]; g != nil {
 		g.Count++
 		g.LastUnixNs = now
+		if !key.isConsequence() && len(g.OtherMessages) < otherMessagesMax {
+			fg.bytes += addMessage(g, messageOf(shortenOne(e)))
+		}
 		return false
 	}
 	if len(fg.groups) == groupsMax {
@@ -83,6 +89,23 @@ func (fg *failureGroups) add(function string, e *mobulav1.ErrorValue, now int64)
 	}
 	fg.byKey[keyOf(g)], fg.groups, fg.bytes = g, append(fg.groups, g), fg.bytes+proto.Size(g)
 	return true
+}
+
+// messageOf returns the user's own message of an error if it has one, and otherwise that of the runtime.
+func messageOf(e *mobulav1.ErrorValue) string {
+	if chain := e.GetChain(); len(chain) > 0 {
+		return chain[0].GetMessage()
+	}
+	return e.GetMessage()
+}
+
+// addMessage keeps a message that is new to a group, if there is room. It returns the number of bytes that it has kept.
+func addMessage(g *mobulav1.FailureGroup, message string) int {
+	if len(g.OtherMessages) == otherMessagesMax || message == messageOf(g.GetError()) || slices.Contains(g.OtherMessages, message) {
+		return 0
+	}
+	g.OtherMessages = append(g.OtherMessages, message)
+	return len(message)
 }
 
 // FailureEvents calls visit with one event for each group of failures that is no consequence of another event. node has recorded the
@@ -110,7 +133,11 @@ func describe(g *mobulav1.FailureGroup) string {
 		tasks = "1 task"
 	}
 	headline, _, _ := strings.Cut(g.GetError().GetMessage(), "\n")
-	return Shorten(fmt.Sprintf("%s of %s failed: %s", tasks, g.GetFunction(), headline), eventTextMax)
+	how := ""
+	if len(g.GetOtherMessages()) > 0 {
+		how = " with different messages, such as"
+	}
+	return Shorten(fmt.Sprintf("%s of %s failed%s: %s", tasks, g.GetFunction(), how, headline), eventTextMax)
 }
 
 // knownKind returns the kind of an error. A kind that this version does not know counts as INTERNAL.

@@ -48,7 +48,7 @@ func (f *Function) Finished(now int64) {
 	f.rate.add(now)
 }
 
-// Failed counts a task that has failed. It reports whether the task is the first of a new group of failures.
+// Failed counts a task that has failed. It reports whether the task is the first failure of its group or of the function.
 func (f *Function) Failed(e *mobulav1.ErrorValue, now int64) (first bool) {
 	f.failed++
 	f.lastEnded = now
@@ -57,7 +57,7 @@ func (f *Function) Failed(e *mobulav1.ErrorValue, now int64) (first bool) {
 		f.failedByKind = make(map[mobulav1.ErrorKind]uint64)
 	}
 	f.failedByKind[knownKind(e)]++
-	return f.job.failures.add(f.name, e, now)
+	return f.job.failures.add(f.name, e, now) || f.failed == 1
 }
 
 // Retried counts an attempt after a task's first.

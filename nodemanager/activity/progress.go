@@ -47,7 +47,7 @@ func (j *Job) Share(live map[*Function]Live, brief bool, now int64) *mobulav1.Jo
 	for _, g := range groups {
 		g = proto.CloneOf(g)
 		if brief {
-			g.Error.Stack, g.Error.Chain, g.Error.Cause = "", nil, nil
+			g.Error.Stack, g.Error.Chain, g.Error.Cause = "", g.Error.Chain[:min(1, len(g.Error.Chain))], nil
 		}
 		p.Failures = append(p.Failures, g)
 	}
@@ -150,10 +150,16 @@ func addProgress(to, from *mobulav1.FunctionProgress) {
 }
 
 func addFailures(to, from *mobulav1.FailureGroup) {
+	messages := append(append([]string{messageOf(to.GetError()), messageOf(from.GetError())}, to.OtherMessages...), from.OtherMessages...)
 	to.Count += from.GetCount()
 	to.LastUnixNs = max(to.LastUnixNs, from.GetLastUnixNs())
 	if from.GetFirstUnixNs() < to.FirstUnixNs {
 		to.FirstUnixNs, to.Error, to.NodeId = from.GetFirstUnixNs(), from.GetError(), from.GetNodeId()
+	}
+	if to.OtherMessages = nil; !keyOf(to).isConsequence() {
+		for _, message := range messages {
+			addMessage(to, message)
+		}
 	}
 }
 

@@ -85,6 +85,7 @@ func (ar *activityRecorder) onJobEnded(j *job) {
 		ar.ledger.Forget(j.id)
 	} else {
 		ar.ledger.Close(j.id)
+		ar.history.forgetExamples(&ar.ledger)
 	}
 }
 
@@ -168,12 +169,48 @@ func (w *worker) begunTasks(yield func(*task) bool) {
 		}
 	}
 	for _, a := range w.Actors() {
-		for _, call := range a.Running() {
-			if t := taskBehind(call); begun(t) && !yield(t) {
+		calls := a.Running()
+		grouped := len(calls) > 0 && len(taskBehind(calls[0]).actor().tmpl.options.GetConcurrencyGroups()) > 0
+		if grouped {
+			calls = a.InFlight()
+		}
+		for _, call := range calls {
+			if t := taskBehind(call); begun(t) && (!grouped || hasTurn(t)) && !yield(t) {
 				return
 			}
 		}
 	}
+}
+
+// hasTurn reports whether it is the turn of a task that a worker has.
+func hasTurn(t *task) bool {
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		return hasRoomInActor(t)
+	}
+	for head := range t.worker().sched.Heads {
+		if taskOf(head) == t {
+			return true
+		}
+	}
+	return t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR
+}
+
+// hasRoomInActor reports whether the earlier calls of an actor leave room for a call in its concurrency group.
+func hasRoomInActor(t *task) bool {
+	class, group, calls := t.actor().tmpl.options, t.tmpl.options.GetConcurrencyGroup(), t.Actor().InFlight()
+	room := int(cmp.Or(class.GetConcurrencyGroups()[group], class.GetMaxConcurrency(), 1))
+	if len(calls) <= room {
+		return true
+	}
+	for _, call := range calls {
+		if room == 0 || call == &t.Task {
+			break
+		}
+		if taskBehind(call).tmpl.options.GetConcurrencyGroup() == group {
+			room--
+		}
+	}
+	return room > 0
 }
 
 // onRetry records an attempt that has failed and is retried.
@@ -233,7 +270,7 @@ func (ar *activityRecorder) settleConstructor(a *actor) {
 	}
 }
 
-// countOutcome counts a task whose results are resolved. It reports whether the task has started a new group of failures.
+// countOutcome counts a task whose results are resolved. It reports whether the task is the first failure of its group or its function.
 func (ar *activityRecorder) countOutcome(t *task) bool {
 	if v := t.failure(); v != nil {
 		return ar.function(t.tmpl).Failed(errorvalue.Decode(v.Encoded), ar.now())

@@ -262,7 +262,7 @@ func TestTheFirstTaskOfAGroupOfFailuresOutlivesTheHistory(t *testing.T) {
 	d.result(made, 0)
 	refused := d.template(aFunction, options(func(o *mobulav1.Options) { o.NumCpus = new(int64(-1)) }))
 	var calls []call
-	for range historyMax + 2*notableMax {
+	for range historyMax + failedMax + notableMax {
 		c := d.submit(refused)
 		d.failure(c, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
 		d.release(c.object(0))
@@ -280,6 +280,10 @@ func TestTheFirstTaskOfAGroupOfFailuresOutlivesTheHistory(t *testing.T) {
 	}
 	if _, err := w.state().Activity().GetTask(t.Context(), &mobulav1.GetTaskRequest{TaskId: calls[1].TaskId}); status.Code(err) != codes.NotFound {
 		t.Errorf("a forgotten task: %v", err)
+	}
+	listed, err := w.state().ListTasks(t.Context(), &mobulav1.ListTasksRequest{State: mobulav1.TaskState_TASK_STATE_FAILED, Limit: 1})
+	if err != nil || listed.GetTotal() != historyMax+failedMax+1 || id.Task(listed.GetTasks()[0].GetTaskId()) != calls[0].id {
+		t.Errorf("the failed tasks are %v, %v", listed, err)
 	}
 }
 

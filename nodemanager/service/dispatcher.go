@@ -182,7 +182,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	dp.running.slot(t.Run).argsPinned = true
 	*e = mobulav1.Execute{
 		Handle: t.Run, Lane: lane, Template: t.tmpl.number, TaskId: t.idBytes(), Attempt: t.Attempt(), Args: m.GetArgs(),
-		TimeoutNs: m.GetTimeoutNs(), Traceparent: m.GetTraceparent(), Tracestate: m.GetTracestate(), Keywords: m.GetKeywords(),
+		TimeoutNs: m.GetTimeoutNs(), Traceparent: m.GetTraceparent(), Tracestate: m.GetTracestate(), Baggage: m.GetBaggage(), Keywords: m.GetKeywords(),
 		MayRunAgain: t.tmpl.retries != 0, QueuedNs: max(1, dp.loop.now()-t.Ready), Gpus: gpus, Resources: t.tmpl.assigned,
 		NeedsPermit: w.NeedsPermit(), Name: m.GetName(),
 	}
@@ -253,6 +253,7 @@ func (dp *dispatcher) releaseHandle(t *task, number uint64) {
 	if dp.running.slot(number).argsPinned {
 		dp.storage.unpinArguments(t.refs[:t.Args])
 	}
+	dp.tracing.onReleased(number)
 	dp.running.remove(number)
 	t.clearWait()
 }

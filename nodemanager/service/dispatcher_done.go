@@ -34,6 +34,7 @@ func (dp *dispatcher) onDone(s *session, payload []byte) error {
 	w := t.worker()
 	w.process.Served()
 	dp.activity.onReturned(t, w, m.GetRunNs(), m.GetFailed() || len(m.Results) > 1 && slices.ContainsFunc(m.Results, isError))
+	dp.tracing.onDone(t, m)
 	dp.takeBack(t)
 	if m.GetExitWorker() {
 		dp.workers.onLeaving(w)
@@ -45,6 +46,7 @@ func (dp *dispatcher) onDone(s *session, payload []byte) error {
 	}
 	dp.lifecycle.KillIfRetired(&w.Executor)
 	dp.loop.applyLifecycleEffects()
+	dp.tracing.onTurn(w)
 	return err
 }
 

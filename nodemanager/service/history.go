@@ -21,6 +21,8 @@ const historyJobsMax = 1000
 const (
 	// notableMax is how many tasks of each notable kind the node remembers beyond historyMax.
 	notableMax = 256
+	// failedMax is that number for failed tasks.
+	failedMax = 1000
 	// slowTask is the run time from which a task is notable.
 	slowTask = time.Second
 	// notableErrorMax is the size of an encoded error from which the error of a notable task is shortened.
@@ -31,8 +33,8 @@ const (
 // historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events, and forgets those of the oldest finished
 // jobs. All of its methods need the node's lock.
 //
-// It keeps notable tasks for longer: failed tasks, slow tasks, constructors, and the tasks that stand for a group of failures. Only find
-// returns those.
+// It keeps notable tasks for longer: failed tasks, slow tasks and constructors. It keeps the first failure of each function and of each
+// group of failures for as long as the ledger counts them, so that a count of failed tasks always has a task to show.
 type taskHistory struct {
 	loop    *eventLoop
 	running *runningTasks
@@ -41,12 +43,13 @@ type taskHistory struct {
 	newest int    // the index of the last entry that was written
 	ended  []*job // the finished jobs whose tasks the ring may have, the oldest first
 
-	failed, slow, constructors, examples activity.Ring[finishedTask]
+	failed, slow, constructors activity.Ring[finishedTask]
+	examples                   []finishedTask
 }
 
 func newTaskHistory(loop *eventLoop, running *runningTasks) *taskHistory {
 	ring := activity.NewRing[finishedTask](notableMax)
-	return &taskHistory{loop: loop, running: running, failed: ring, slow: ring, constructors: ring, examples: ring}
+	return &taskHistory{loop: loop, running: running, failed: activity.NewRing[finishedTask](failedMax), slow: ring, constructors: ring}
 }
 
 // finishedTask is an entry of the history. Its times are on the node's clock. It does not refer to the task's session, which
@@ -138,11 +141,24 @@ func (th *taskHistory) onJobEnded(j *job) {
 	th.newest = len(th.ring) - 1
 }
 
-// keepAsExample keeps a task that add has just been given, because the task stands for a group of failures.
+// keepAsExample keeps a task that add has just been given, because it is the first failure of its group or its function.
 func (th *taskHistory) keepAsExample(t *task) {
 	if t.tmpl.hasHistory() {
-		th.examples.Add(th.ring[th.newest].shortened())
+		th.examples = append(th.examples, th.ring[th.newest].shortened())
 	}
+}
+
+// forgetExamples forgets the examples of the jobs that the ledger has forgotten.
+func (th *taskHistory) forgetExamples(ledger *activity.Ledger) {
+	th.examples = slices.DeleteFunc(th.examples, func(e finishedTask) bool { return ledger.Job(e.tmpl.job.id) == nil })
+}
+
+// appendFailures appends the failed tasks that are kept for longer. A task may occur twice, and may be among the recent entries too.
+func (th *taskHistory) appendFailures(to []finishedTask) []finishedTask {
+	for e := range th.failed.All() {
+		to = append(to, *e)
+	}
+	return append(to, th.examples...)
 }
 
 // shortened returns a copy of the entry whose error has a bounded size.
@@ -154,8 +170,10 @@ func (e *finishedTask) shortened() finishedTask {
 	return short
 }
 
-// all returns a copy of the entries, in no particular order.
-func (th *taskHistory) all() []finishedTask { return append([]finishedTask(nil), th.ring...) }
+// all returns a copy of the recent entries, in no particular order. It leaves room for appendFailures.
+func (th *taskHistory) all() []finishedTask {
+	return append(make([]finishedTask, 0, len(th.ring)+failedMax+len(th.examples)), th.ring...)
+}
 
 // find returns the latest entry of a finished task, or nil. A task has several entries if it was reconstructed, or is a restarted constructor.
 func (th *taskHistory) find(tid id.Task) *finishedTask {
@@ -168,7 +186,10 @@ func (th *taskHistory) find(tid id.Task) *finishedTask {
 	for i := range th.ring {
 		consider(&th.ring[i])
 	}
-	for _, notable := range []*activity.Ring[finishedTask]{&th.failed, &th.slow, &th.constructors, &th.examples} {
+	for i := range th.examples {
+		consider(&th.examples[i])
+	}
+	for _, notable := range []*activity.Ring[finishedTask]{&th.failed, &th.slow, &th.constructors} {
 		for e := range notable.All() {
 			consider(e)
 		}

@@ -16,10 +16,15 @@ import (
 func (ls *lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause func()) error {
 	ls.loop.lock()
 	finished := ls.history.all()
+	recent := len(finished)
+	finished = ls.history.appendFailures(finished)
 	ls.loop.unlock()
 	inHistory := make(map[id.Task]bool, len(finished))
 	for i := range finished {
 		e := &finished[i]
+		if i >= recent && inHistory[e.id] {
+			continue
+		}
 		inHistory[e.id] = true
 		visit(ls.finishedTaskEntry(e))
 		if pause != nil && i%scanPiece == 0 {
@@ -52,7 +57,9 @@ func (ls *lister) taskEntry(t *task) stateapi.Task {
 	if w := t.worker(); w != nil && t.Run != 0 {
 		x.NodeID, x.WorkerID = ls.id[:], w.id[:]
 	} else if l := t.forwardedTo(); l != nil {
-		x.NodeID = l.node[:]
+		x.NodeID, x.AtPeer = l.node[:], true
+	} else if t.forwardedHere() {
+		x.NodeID = ls.id[:]
 	}
 	return x
 }
@@ -100,7 +107,7 @@ func (t *task) state() mobulav1.TaskState {
 	switch {
 	case t.Blocked() || t.Sched.State() == scheduler.Blocked:
 		return mobulav1.TaskState_TASK_STATE_BLOCKED
-	case t.Run != 0:
+	case t.Run != 0 && (t.worker() == nil || hasTurn(t)):
 		return mobulav1.TaskState_TASK_STATE_RUNNING
 	case t.Missing() > 0:
 		return mobulav1.TaskState_TASK_STATE_WAITING
@@ -127,14 +134,19 @@ func (ls *lister) taskRow(t *task) *mobulav1.TaskInfo {
 	}
 	if w := t.worker(); w != nil && t.Run != 0 {
 		row.WorkerId, row.Pid, row.NodeId = bytes.Clone(w.id[:]), w.pid(), bytes.Clone(ls.id[:])
+		if !t.Done() && row.State != mobulav1.TaskState_TASK_STATE_QUEUED {
+			row.BegunUnixNs = ls.activity.begunAt(t, w)
+		}
 	} else if l := t.forwardedTo(); l != nil {
 		row.NodeId = bytes.Clone(l.node[:])
+	} else if t.forwardedHere() {
+		row.NodeId = bytes.Clone(ls.id[:])
 	}
 	switch row.State {
 	case mobulav1.TaskState_TASK_STATE_WAITING:
 		row.MissingArgs = uint32(t.Missing())
 	case mobulav1.TaskState_TASK_STATE_QUEUED:
-		row.Infeasible = t.infeasible(ls.shared)
+		row.Infeasible = t.Run == 0 && t.infeasible(ls.shared)
 	case mobulav1.TaskState_TASK_STATE_FAILED:
 		for o := range t.results {
 			if v := o.Value(); v != nil && v.Failed {

@@ -163,7 +163,7 @@ func TestFinishedTasksAreListedAfterTheirResultsAreReleased(t *testing.T) {
 			want = mobulav1.TaskState_TASK_STATE_RUNNING
 		}
 		ended := want != mobulav1.TaskState_TASK_STATE_RUNNING
-		if row.GetState() != want || ended != (row.GetEndedUnixNs() > 0) || ended != (row.GetBegunUnixNs() > 0) || row.GetPid() == 0 {
+		if row.GetState() != want || ended != (row.GetEndedUnixNs() > 0) || row.GetBegunUnixNs() == 0 || row.GetPid() == 0 {
 			t.Error(row)
 		}
 	}

@@ -126,9 +126,6 @@ func (rp *activityReporter) findTask(tid id.Task) *task {
 
 func (rp *activityReporter) describeUnfinished(t *task, resp *mobulav1.GetTaskResponse) {
 	resp.Task, resp.Forwarded = rp.lister.taskRow(t), t.forwardedHere()
-	if w := t.worker(); w != nil && slices.Contains(slices.Collect(w.begunTasks), t) {
-		resp.Task.BegunUnixNs = rp.activity.begunAt(t, w)
-	}
 	shown := min(int(t.Args), activity.ArgumentsMax)
 	resp.Inputs, resp.InputsOmitted = nil, uint32(int(t.Args)-shown)
 	for _, o := range t.refs[:shown] {

@@ -13,8 +13,9 @@ type runningTasks struct {
 
 // handleSlot is what the node notes about a task while a worker has it.
 type handleSlot struct {
-	task       *task // nil if the slot is empty
-	sent       int64 // when the task was sent, on the node's clock
+	task       *task     // nil if the slot is empty
+	sent       int64     // when the task was sent, on the node's clock
+	span       *openSpan // nil unless the task is traced
 	lane       uint32
 	use        uint32
 	argsPinned bool // the task's stored arguments are pinned, and cannot be spilled

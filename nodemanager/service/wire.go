@@ -28,7 +28,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.history = newTaskHistory(n.loop, n.running)
 	n.activity = newActivityRecorder(n.shared, n.loop, n.running, n.history)
 	n.events = &eventLog{shared: n.shared, loop: n.loop, recent: activity.NewRing[*mobulav1.EventInfo](eventsMax)}
-	n.tracing = &taskTracer{shared: n.shared, loop: n.loop}
+	n.tracing = &taskTracer{shared: n.shared, loop: n.loop, running: n.running}
 	n.jobs = &jobTable{shared: n.shared, events: n.events, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
 	n.problems = &problemBoard{shared: n.shared, loop: n.loop, recorder: n.recorder, events: n.events, jobs: n.jobs}
 	n.overflow = &overflowStore{shared: n.shared, loop: n.loop, jobs: n.jobs, places: make(map[*ownership.Value]batchPlace)}

@@ -33,8 +33,12 @@ func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) 
 	if err := n.Source.Events(ctx, add, list.trim); err != nil {
 		return nil, err
 	}
+	submitted, err := s.submissionsFor(ctx, n, r.GetScope())
+	if err != nil {
+		return nil, err
+	}
 	tables := map[mobulav1.Table]func(*mobulav1.Record, func(*mobulav1.EventInfo)){
-		mobulav1.Table_TABLE_JOBS: jobEvents, mobulav1.Table_TABLE_NODES: nodeEvents,
+		mobulav1.Table_TABLE_JOBS: submitted.jobEvents, mobulav1.Table_TABLE_NODES: nodeEvents,
 	}
 	if r.GetScope() == scopeShare {
 		tables = nil // the calling node reads the control plane itself
@@ -85,9 +89,13 @@ func (n *Node) addPeerEvents(ctx context.Context, r *mobulav1.ListEventsRequest,
 	})
 }
 
-// jobEvents adds the start and the end of a job.
-func jobEvents(record *mobulav1.Record, add func(*mobulav1.EventInfo)) {
-	j := record.GetJob()
+// jobEvents adds the start and the end of a job. Mobula's own jobs have no events.
+func (all submissions) jobEvents(record *mobulav1.Record, add func(*mobulav1.EventInfo)) {
+	row := &mobulav1.JobInfo{Record: record.GetJob()}
+	if all.describe(row); row.GetInternal() {
+		return
+	}
+	j := row.GetRecord()
 	event := func(at int64, expected bool, message string) {
 		add(&mobulav1.EventInfo{
 			UnixNs: at, Source: mobulav1.EventSource_EVENT_SOURCE_JOB, Severity: Severity(expected), Id: j.GetJobId(), JobId: j.GetJobId(), Pid: j.GetPid(),

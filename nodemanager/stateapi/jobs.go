@@ -19,8 +19,18 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 	if err := cmp.Or(err, checkJob(r.GetJobId())); err != nil {
 		return nil, err
 	}
+	submitted, err := s.submissionsFor(ctx, n, r.GetScope())
+	if err != nil {
+		return nil, err
+	}
+	var hidden uint64
 	add := func(row *mobulav1.JobInfo) {
-		if j := row.GetRecord(); cmp.Or(r.GetStatus(), j.GetStatus()) == j.GetStatus() && matches(r.GetJobId(), j.GetJobId()) {
+		submitted.describe(row)
+		switch j := row.GetRecord(); {
+		case cmp.Or(r.GetStatus(), j.GetStatus()) != j.GetStatus() || !matches(r.GetJobId(), j.GetJobId()):
+		case row.GetInternal() && r.GetHideInternal():
+			hidden++
+		default:
 			list.add(-j.GetStartedUnixNs(), j.GetJobId(), row)
 		}
 	}
@@ -48,11 +58,19 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	resp := &mobulav1.ListJobsResponse{Jobs: typed[*mobulav1.JobInfo](rows), Total: list.total, NextPageToken: next}
+	resp := &mobulav1.ListJobsResponse{Jobs: typed[*mobulav1.JobInfo](rows), Total: list.total, NextPageToken: next, Hidden: hidden}
 	if err == nil && r.GetScope() == scopeCluster {
 		resp.Coverage, err = s.sumJobs(ctx, n, resp.GetJobs())
 	}
 	return resp, err
+}
+
+// submissionsFor returns the submissions. For a share it returns none, because the calling node reads the control plane itself.
+func (s *Server) submissionsFor(ctx context.Context, n *Node, scope mobulav1.Scope) (submissions, error) {
+	if scope == scopeShare {
+		return submissions{}, nil
+	}
+	return s.submissions.load(ctx, n.ControlPlane)
 }
 
 // sumJobs replaces the counts in the rows of jobs with the sums over all nodes.

@@ -70,6 +70,8 @@ type Task struct {
 	SubmittedUnixNs int64
 	// OwnedByPeer is true for a task that a peer has forwarded to this node.
 	OwnedByPeer bool
+	// AtPeer is true for a task that this node has forwarded to a peer.
+	AtPeer bool
 	// These are the ids of the fields of TaskInfo. Each is nil if the task has none.
 	ActorID, ParentID, NodeID, WorkerID []byte
 }

@@ -101,6 +101,7 @@ type Server struct {
 	node atomic.Pointer[Node] // nil until Attach
 
 	inspector   *Inspector
+	submissions submissionCache
 	metricsPort uint32 // written only before Attach
 }
 

@@ -24,7 +24,7 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 		return nil, err
 	}
 	if r.GetScope() == scopeCluster {
-		return s.clusterTasks(ctx, n, r)
+		return s.clusterTasks(ctx, n, r, isUnfinished(r.GetState()) && len(r.GetParentTaskId()) == 0) // Only the owner knows the parent.
 	}
 	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
 	if err := cmp.Or(err, checkTaskFilters(r)); err != nil {
@@ -37,7 +37,7 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 	// An owner asks for its forwarded tasks by id. Only the node that runs a task knows the task's worker.
 	ownedOnly := r.GetScope() == scopeShare && len(ids) == 0 && len(r.GetWorkerId()) == 0
 	err = n.Source.Tasks(ctx, func(t Task) {
-		if (len(ids) == 0 || ids[string(t.ID)]) && (!ownedOnly || !t.OwnedByPeer) && t.passes(r) {
+		if (len(ids) == 0 || ids[string(t.ID)]) && (!ownedOnly || t.inShare(r.GetByExecutor())) && t.passes(r) {
 			tie := tieBreaker(t.ID, r.GetNewestFirst())
 			list.add(timeKey(t.SubmittedUnixNs, r.GetNewestFirst()), tie[:], t.Item)
 		}
@@ -46,7 +46,21 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	return &mobulav1.ListTasksResponse{Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next, KnowsAllFilters: true}, err
+	return &mobulav1.ListTasksResponse{
+		Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next, KnowsAllFilters: true, ByExecutor: r.GetByExecutor(),
+	}, err
+}
+
+// inShare reports whether this node is the one that lists a task for the cluster.
+func (t *Task) inShare(byExecutor bool) bool {
+	if byExecutor && isUnfinished(t.State) {
+		return !t.AtPeer
+	}
+	return !t.OwnedByPeer
+}
+
+func isUnfinished(state mobulav1.TaskState) bool {
+	return state >= mobulav1.TaskState_TASK_STATE_WAITING && state <= mobulav1.TaskState_TASK_STATE_BLOCKED
 }
 
 // tieBreaker returns the bytes that order tasks with the same time. Tasks that are submitted together have the same time, and rising ids.
@@ -84,11 +98,16 @@ func listPeerTasks(c mobulav1.NodeServiceClient, ctx context.Context, r *mobulav
 	return resp, err
 }
 
-func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTasksRequest) (*mobulav1.ListTasksResponse, error) {
+// clusterTasks merges the tasks of all nodes. If a node is too old for byExecutor, it asks the owners instead.
+func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTasksRequest, byExecutor bool) (*mobulav1.ListTasksResponse, error) {
 	q := proto.CloneOf(r)
-	q.Scope, q.TaskIds = scopeShare, nil
+	q.Scope, q.TaskIds, q.ByExecutor = scopeShare, nil, byExecutor
+	ignored := false // guarded by the merger's lock
 	m := &merger[*mobulav1.ListTasksResponse, *mobulav1.TaskInfo]{
-		rows: (*mobulav1.ListTasksResponse).GetTasks,
+		rows: func(share *mobulav1.ListTasksResponse) []*mobulav1.TaskInfo {
+			ignored = ignored || byExecutor && !share.GetByExecutor()
+			return share.GetTasks()
+		},
 		key: func(t *mobulav1.TaskInfo) (int64, []byte) {
 			tie := tieBreaker(t.GetTaskId(), r.GetNewestFirst())
 			return timeKey(t.GetSubmittedUnixNs(), r.GetNewestFirst()), tie[:]
@@ -98,9 +117,50 @@ func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTask
 	if err != nil {
 		return nil, err
 	}
+	if ignored {
+		return s.clusterTasks(ctx, n, r, false)
+	}
 	rows, next := m.page()
-	s.completeForwardedTasks(ctx, n, rows, r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED, coverage)
+	if byExecutor {
+		s.completeFromOwners(ctx, n, rows, coverage)
+	} else {
+		s.completeForwardedTasks(ctx, n, rows, r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED, coverage)
+	}
 	return &mobulav1.ListTasksResponse{Tasks: rows, Total: m.total, NextPageToken: next, Coverage: coverage, KnowsAllFilters: true}, nil
+}
+
+// completeFromOwners adds what only the owner of a forwarded task knows. If the owner does not answer, the row stays as it is.
+func (s *Server) completeFromOwners(ctx context.Context, n *Node, rows []*mobulav1.TaskInfo, coverage *mobulav1.Coverage) {
+	if len(rows) == 0 || coverage.GetNodes() < 2 {
+		return
+	}
+	q, byID := &mobulav1.ListTasksRequest{Scope: scopeShare, Limit: limitMax}, make(map[string]*mobulav1.TaskInfo)
+	for _, t := range rows {
+		q.TaskIds, byID[string(t.GetTaskId())] = append(q.TaskIds, t.GetTaskId()), t
+	}
+	var mu sync.Mutex
+	complete := func(resp *mobulav1.ListTasksResponse, err error) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, t := range resp.GetTasks() {
+			if row := byID[string(t.GetTaskId())]; row != nil && t.GetEndedUnixNs() == 0 {
+				row.CallSite, row.SubmittedUnixNs = cmp.Or(row.CallSite, t.GetCallSite()), min(row.SubmittedUnixNs, t.GetSubmittedUnixNs())
+				if len(row.ParentTaskId) == 0 {
+					row.ParentTaskId = t.GetParentTaskId()
+				}
+			}
+		}
+		return err
+	}
+	_ = complete(s.ListTasks(ctx, q)) // the details are optional
+	n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
+		for _, m := range coverage.GetMissing() {
+			if bytes.Equal(m.GetNodeId(), p.id[:]) {
+				return nil
+			}
+		}
+		return complete(p.ListTasks(ctx, q))
+	})
 }
 
 // completeForwardedTasks asks the nodes that execute forwarded tasks for each task's worker, start time and end time. If withStates is set, it
@@ -158,27 +218,37 @@ func (s *Server) SummarizeTasks(ctx context.Context, r *mobulav1.SummarizeTasksR
 	if err != nil {
 		return nil, err
 	}
+	return n.summarizeTasks(ctx, r.GetScope(), r.GetByExecutor() || r.GetScope() == scopeCluster)
+}
+
+// summarizeTasks counts the tasks of a scope. If a node is too old for byExecutor, it asks the owners instead.
+func (n *Node) summarizeTasks(ctx context.Context, scope mobulav1.Scope, byExecutor bool) (*mobulav1.SummarizeTasksResponse, error) {
 	counts := make(map[summaryKey]uint64)
-	err = n.Source.Tasks(ctx, func(t Task) {
-		if r.GetScope() == scopeNode || !t.OwnedByPeer {
+	err := n.Source.Tasks(ctx, func(t Task) {
+		if scope == scopeNode || t.inShare(byExecutor) {
 			counts[summaryKey{t.Function, t.Kind, t.State}]++
 		}
 	}, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp := new(mobulav1.SummarizeTasksResponse)
-	if r.GetScope() == scopeCluster {
+	resp := &mobulav1.SummarizeTasksResponse{ByExecutor: byExecutor}
+	ignored := false
+	if scope == scopeCluster {
 		var mu sync.Mutex
 		resp.Coverage = n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
-			share, err := p.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{Scope: scopeShare})
+			share, err := p.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{Scope: scopeShare, ByExecutor: byExecutor})
 			mu.Lock()
 			defer mu.Unlock()
+			ignored = ignored || err == nil && byExecutor && !share.GetByExecutor()
 			for _, row := range share.GetRows() {
 				counts[summaryKey{row.GetFunction(), row.GetKind(), row.GetState()}] += row.GetCount()
 			}
 			return err
 		})
+	}
+	if ignored {
+		return n.summarizeTasks(ctx, scope, false)
 	}
 	for k, count := range counts {
 		resp.Total += count

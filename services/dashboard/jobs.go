@@ -41,7 +41,7 @@ func RecordedJobs(dir string) Jobs { return Jobs{history: record.Dir(dir)} }
 
 // Find returns the only job whose id starts with prefix. If prefix is empty, it returns the newest job.
 func (j Jobs) Find(ctx context.Context, prefix string) (id.Job, error) {
-	all, where, err := j.ids(ctx)
+	all, where, err := j.ids(ctx, prefix != "")
 	if err != nil {
 		return id.Job{}, err
 	}
@@ -58,12 +58,14 @@ func (j Jobs) Find(ctx context.Context, prefix string) (id.Job, error) {
 	return matches[0], nil
 }
 
-// ids returns the ids of the jobs, newest first, and says where it has looked.
-func (j Jobs) ids(ctx context.Context) (ids []id.Job, where string, _ error) {
+// ids returns the ids of the jobs, newest first, and says where it has looked. internal includes Mobula's own jobs.
+func (j Jobs) ids(ctx context.Context, internal bool) (ids []id.Job, where string, _ error) {
 	if j.live != nil {
 		jobs, err := j.live.AllJobs(ctx)
 		for _, job := range jobs {
-			ids = append(ids, record.JobID(job))
+			if internal || !job.GetInternal() {
+				ids = append(ids, record.JobID(job))
+			}
 		}
 		return ids, "in the cluster", err
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -72,7 +71,7 @@ func (s *service) listDetails(ctx context.Context) ([]submission.Details, error)
 		}
 	}
 	err = keystore.EachRecord(ctx, s.host.Control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}}, func(r *mobulav1.Record) {
-		if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] && !strings.HasPrefix(job.GetNamespace(), keyspace.Supervisors) {
+		if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] && !keyspace.IsReserved(job.GetNamespace()) {
 			all = append(all, driverDetails(job, nodes))
 		}
 	})

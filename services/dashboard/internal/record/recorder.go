@@ -111,6 +111,9 @@ func (r *Recorder) look(ctx context.Context) error {
 			p = &progress{complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano() && !r.hasIncompleteRecord(job)}
 		}
 		known[JobID(job)] = p
+		if job.GetInternal() {
+			p.complete = true // Mobula's own jobs get no record.
+		}
 		if p.complete || p.finished == Finished(job) && time.Now().Before(p.due) {
 			continue
 		}
