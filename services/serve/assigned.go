@@ -56,7 +56,7 @@ func (s *server) followParent(ctx context.Context, c Config, plans io.Reader, re
 		}
 	}()
 	group, running := errgroup.WithContext(ctx)
-	group.Go(func() error { return s.reportTo(running, json.NewEncoder(reports)) })
+	group.Go(func() error { return s.reportTo(running, json.NewEncoder(reports), c.ReportTraffic) })
 	for listening := false; running.Err() == nil; {
 		select {
 		case <-running.Done():
@@ -78,9 +78,13 @@ func (s *server) followParent(ctx context.Context, c Config, plans io.Reader, re
 }
 
 // reportTo writes a report whenever it differs from the last one.
-func (s *server) reportTo(ctx context.Context, out *json.Encoder) error {
+func (s *server) reportTo(ctx context.Context, out *json.Encoder, withTraffic bool) error {
 	ticker := time.NewTicker(loadInterval)
 	defer ticker.Stop()
+	var trafficDue <-chan time.Time
+	if withTraffic {
+		trafficDue = time.Tick(trafficInterval)
+	}
 	last := report{Loads: map[string][2]float64{}}
 	for {
 		r := report{Held: []string{}, Loads: last.Loads}
@@ -88,6 +92,10 @@ func (s *server) reportTo(ctx context.Context, out *json.Encoder) error {
 		case <-ctx.Done():
 			return nil
 		case <-s.news:
+		case <-trafficDue:
+			if t := s.traffic(); len(t.Traffic) > 0 {
+				_ = out.Encode(t) // If the parent has exited, the standard input closes too.
+			}
 		case <-ticker.C:
 			r.Loads = s.takeLoads()
 		}
@@ -108,15 +116,17 @@ func (s *server) reportTo(ctx context.Context, out *json.Encoder) error {
 	}
 }
 
-// takeLoads returns the loads of the metered deployments that have had requests since its last call.
+// takeLoads returns the loads of the metered deployments that have had requests since its last call. It also samples all queues.
 func (s *server) takeLoads() map[string][2]float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	loads := map[string][2]float64{}
 	for name, d := range s.deployments {
+		queued := d.pool.Status().Queued
+		d.traffic.noteQueue(queued)
 		if load := d.pool.TakeLoad(); load > 0 {
 			const steps = 1000 // Rounding keeps a steady load from causing reports.
-			loads[name] = [2]float64{max(math.Round(load*steps), 1) / steps, float64(d.pool.Status().Queued)}
+			loads[name] = [2]float64{max(math.Round(load*steps), 1) / steps, float64(queued)}
 		}
 	}
 	return loads

@@ -24,6 +24,7 @@ type exchange struct {
 	key        string // identifies the exchange to the replica
 	head, body []byte
 
+	status    int  // that the application has sent, or 0
 	begun     bool // the application has sent its status
 	listening bool // the application has asked whether the client has disconnected
 }
@@ -74,7 +75,7 @@ func (x *exchange) respond(c *httpCall) error {
 			c.cancel()
 			return errMalformed
 		case p.status != 0:
-			x.begun = true
+			x.begun, x.status = true, p.status
 			setHeaders(x.w.Header(), p.headers)
 			if p.status == http.StatusSwitchingProtocols {
 				return x.relay(c)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/mobula-dev/mobula/internal/serve/pool"
 	"github.com/mobula-dev/mobula/internal/serve/proxy"
@@ -35,6 +36,7 @@ type deployment struct {
 	pool    *pool.Pool[*replica]
 	dropped context.Context // ends when a plan leaves it out
 	drop    context.CancelFunc
+	traffic trafficMeter
 }
 
 // starter returns a replica of a deployment when it can take requests.
@@ -113,19 +115,19 @@ const goldenStep = 0x9e3779b9
 
 // split returns the handler of a route, which divides its requests among deployments. The caller holds mu.
 func (s *server) split(prefix string, traffic map[string]float64) proxy.Handler {
-	var pools []*pool.Pool[*replica]
+	var targets []*deployment
 	var ends []float64 // of each one's part of the way from 0 to 1
 	var sum float64
 	for _, name := range slices.Sorted(maps.Keys(traffic)) {
 		if d := s.deployments[name]; d != nil && traffic[name] > 0 {
 			sum += traffic[name]
-			pools, ends = append(pools, d.pool), append(ends, sum)
+			targets, ends = append(targets, d), append(ends, sum)
 		}
 	}
 	var turn atomic.Uint32
 	turn.Store(rand.Uint32()) //nolint:gosec // so that frequent plans favour no deployment
 	return func(w *proxy.Response, r *http.Request, body []byte) error {
-		if len(pools) == 0 {
+		if len(targets) == 0 {
 			return pool.ErrUnavailable
 		}
 		point := turn.Add(goldenStep)
@@ -133,7 +135,9 @@ func (s *server) split(prefix string, traffic map[string]float64) proxy.Handler 
 			point = crc32.ChecksumIEEE([]byte(key))
 		}
 		i, _ := slices.BinarySearch(ends, sum*(float64(point)/math.MaxUint32))
-		x := newExchange(w, r, s.heads, prefix, body)
-		return pools[i].Do(r.Context(), modelOf(r), x.run)
+		x, began := newExchange(w, r, s.heads, prefix, body), time.Now()
+		err := targets[i].pool.Do(r.Context(), modelOf(r), x.run)
+		targets[i].traffic.add(r.Context(), began, x.status, err)
+		return err
 	}
 }

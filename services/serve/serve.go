@@ -16,7 +16,9 @@ import (
 	"sync"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/serve/proxy"
+	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
 // Config is what the process is started with.
@@ -34,6 +36,8 @@ type Config struct {
 	RootPath string
 	// HTTP holds the limits.
 	HTTP proxy.Config
+	// ReportTraffic says that the parent understands the reports of traffic.go.
+	ReportTraffic bool
 }
 
 // server applies the plans of one controller.
@@ -57,7 +61,10 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(c.Address), mobula.WithOutput(nil))
+	tracer, _ := telemetry.Open(ctx, telemetry.Config{Role: "proxy"}) // Init reports the same error.
+	defer tracer.Close(context.WithoutCancel(ctx))                    //nolint:errcheck // the exporter reports its failures
+	p.SetTracer(tracer)
+	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(c.Address), mobula.WithNamespace(keyspace.Serve), mobula.WithOutput(nil))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,6 @@
 // Functions and a class of JavaScript that all languages call; see languages_test.go.
+import { createRequire } from "node:module";
+
 import { currentTask, get, goFunction } from "mobula";
 
 export const add = (a, b) => a + b;
@@ -7,7 +9,10 @@ export const echo = (value) => value;
 
 export class Relay {
   add(a, b) {
-    return get(goFunction("github.com/mobula-dev/mobula/tests/languages/tools.Add", "./tools").remote(a, b));
+    const { context, propagation } = createRequire(import.meta.resolve("mobula"))("@opentelemetry/api");
+    const baggage = propagation.createBaggage({ way: { value: `${propagation.getActiveBaggage()?.getEntry("way")?.value} typescript` } });
+    const add = goFunction("github.com/mobula-dev/mobula/tests/languages/tools.Add", "./tools");
+    return context.with(propagation.setBaggage(context.active(), baggage), () => get(add.remote(a, b)));
   }
 }
 

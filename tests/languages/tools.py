@@ -17,6 +17,9 @@ def echo(value):
 
 
 def relay(a, b):
+    from opentelemetry import baggage, context
+
+    context.attach(baggage.set_baggage("way", f"{baggage.get_baggage('way')} python"))
     relays.append(mobula.typescript_actor("./tools.js#Relay").remote())
     return mobula.get(relays[-1].add.remote(a, b))
 

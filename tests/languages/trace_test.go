@@ -48,6 +48,10 @@ func TestATraceGoesOnInEveryLanguage(t *testing.T) { //nolint:tparallel // one d
 				if parent, ok := spans.Parent(span); ok && parent.TraceID != span.TraceID {
 					t.Errorf("%s is in another trace than %s", span.Name, parent.Name)
 				}
+				const wait = "mobula.queue_ns"
+				if queue, _ := spans.Parent(span); strings.HasPrefix(span.Name, "run ") && span.Attributes[wait] != queue.Attributes[wait] {
+					t.Errorf("%s has waited %v ns, but its queue span says %v", span.Name, span.Attributes[wait], queue.Attributes[wait])
+				}
 			}
 		})
 	}

@@ -449,3 +449,91 @@ def test_a_call_to_another_node_is_one_trace(collector: Collector, tmp_path: Pat
     assert submit.trace_id == queue.trace_id == ran.trace_id == inner.trace_id
     assert (at_owner.parent_span_id, queue.parent_span_id, ran.parent_span_id) == (submit.span_id, at_owner.span_id, queue.span_id)
     assert attributes(submit)["mobula.node.id"] != attributes(queue)["mobula.node.id"] == attributes(ran)["mobula.node.id"]
+
+
+BUSY = """
+import sys, time, mobula
+
+@mobula.remote
+class Plain:
+    def work(self, seconds):
+        time.sleep(seconds)
+
+@mobula.remote
+class Async:
+    async def work(self, seconds):
+        time.sleep(seconds)
+
+mobula.init(num_cpus=2)
+actors = [Plain.remote(), Async.remote()]
+mobula.get([actor.work.remote(seconds) for actor in actors for seconds in (0.2, 0.2, 0)])
+sys.stdin.read()
+"""
+
+
+def test_the_queue_span_covers_the_wait_for_a_busy_actor(collector: Collector, tmp_path: Path, binary: str) -> None:
+    trace(BUSY, collector, tmp_path, binary, ["Plain.work", "Async.work"] * 3)
+    for name in ("Plain.work", "Async.work"):
+        queues = {span.span_id: span for span in collector.named(f"queue __main__.{name}")}
+        runs = sorted(collector.named(f"run __main__.{name}"), key=lambda span: span.start_time_unix_nano)
+        last = queues[runs[2].parent_span_id]
+        assert runs[1].start_time_unix_nano < last.end_time_unix_nano
+        assert attributes(last)["mobula.queue_ns"] == attributes(runs[2])["mobula.queue_ns"]
+
+
+SERVED = """
+import asyncio, sys, urllib.request, mobula
+from opentelemetry import baggage, context
+from mobula import serve
+
+@mobula.remote(num_cpus=0)
+def leaf():
+    return dict(baggage.get_all())
+
+@serve.deployment(max_ongoing_requests=2)
+class Model:
+    @serve.batch(max_batch_size=2, batch_wait_timeout_s=100)
+    async def __call__(self, users):
+        return [await leaf.remote()] * 2
+
+async def app(scope, receive, send):
+    if scope["type"] == "http":
+        async def ask(user):
+            context.attach(baggage.set_baggage("user", user))
+            return await serve.get_app_handle("model").remote(user)
+        seen = await asyncio.gather(*map(ask, "abcd"))
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": repr(seen).encode()})
+
+@serve.deployment
+@serve.ingress(app)
+class Front:
+    pass
+
+mobula.init(num_cpus=2)
+url = serve.start(http_options={"port": 0}).root_url
+serve.run_many([serve.RunTarget(Model.bind(), "model", None), serve.RunTarget(Front.bind(), "front", "/ask")])
+headers = {"traceparent": f"00-{'ab' * 16}-{'cd' * 8}-01", "baggage": "tenant=a%20b+c"}
+print(urllib.request.urlopen(urllib.request.Request(url + "/ask/1", headers=headers)).read().decode(), flush=True)
+sys.stdin.read()
+"""
+
+
+def test_serve_continues_the_trace_and_the_baggage_of_a_request(collector: Collector, tmp_path: Path, binary: str) -> None:
+    def check() -> None:
+        (request,) = collector.named("GET /ask")
+        assert request.parent_span_id.hex() == "cd" * 8
+        assert [len(span.links) for span in collector.named("batch", 2)] == [1, 1]
+        spans = [request, *collector.named("run __main__.leaf", 2), *collector.named("wait for a replica")]
+        assert {span.trace_id.hex() for span in spans} == {"ab" * 16}
+
+    output = run(SERVED, tmp_path, binary, check, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+    assert repr([{"tenant": "a b+c"}] * 4) in output
+
+
+def test_baggage_loses_only_the_entries_that_cannot_travel() -> None:
+    from mobula._calls.baggage import decode, encode
+
+    assert decode(encode({"large": "x" * 9000, "a b": "1", "text": " ,;=%+ü", "number": 3})) == {"text": " ,;=%+ü", "number": "3"}
+    assert len(decode(encode({f"k{i}": "" for i in range(100)}))) == 64
+    assert decode("a=1;property,,=2,b") == {"a": "1"}

@@ -1,5 +1,6 @@
 import type { Span } from "@opentelemetry/api";
 
+import { decodeBaggage, encodeBaggage } from "./baggage.js";
 import { createProvider, wantsExport } from "./exporter.js";
 
 // Spans of OpenTelemetry: "submit f" in whoever calls, "run f" in the worker, joined with the node's by W3C trace context; docs/tracing.md has the rules. The
@@ -16,9 +17,10 @@ const REGISTERED = Symbol.for("opentelemetry.js.api.1");
 export interface Trace {
   readonly traceparent: string;
   readonly tracestate: string;
+  readonly baggage: string;
 }
 
-export const NO_TRACE: Trace = { traceparent: "", tracestate: "" };
+export const NO_TRACE: Trace = { traceparent: "", tracestate: "", baggage: "" };
 
 let otel: typeof import("@opentelemetry/api") | undefined;
 let own: Record<string, string> = {};
@@ -62,12 +64,12 @@ function isActive(): boolean {
 /** Makes the span of a call, and returns what goes with it: below the active span, or that of the task that calls. */
 export function submitted(name: string, task: Trace): Trace {
   if (!otel || !isActive()) return task;
-  const { context, trace, SpanKind } = otel;
+  const { context, propagation, trace, SpanKind } = otel;
   const parent = trace.getSpan(context.active()) ? context.active() : contextOf(task);
   const options = { kind: SpanKind.CLIENT, attributes: { ...own, "mobula.function": name } };
   const span = trace.getTracer(SCOPE).startSpan(`submit ${short(name)}`, options, parent);
   span.end();
-  return traceOf(span) ?? task;
+  return traceOf(span, task, encodeBaggage(propagation.getBaggage(context.active()) ?? propagation.getBaggage(parent)));
 }
 
 /** Runs a task within its span. `run` is told the trace for what it calls. */
@@ -83,7 +85,7 @@ export async function traced<T>(
   const options = { kind: SpanKind.SERVER, attributes: { ...own, "mobula.function": name, ...attributes } };
   const span = trace.getTracer(SCOPE).startSpan(`run ${short(name)}`, options, parent);
   try {
-    return await context.with(trace.setSpan(parent, span), () => run(traceOf(span) ?? from));
+    return await context.with(trace.setSpan(parent, span), () => run(traceOf(span, from, from.baggage)));
   } catch (error) {
     span.recordException(error as Error);
     span.setStatus({ code: SpanStatusCode.ERROR, message: String(error).slice(0, TEXT_CHARACTERS) });
@@ -103,20 +105,22 @@ export async function closeTracing(): Promise<void> {
   if (flushed) await Promise.race([flushed, new Promise((resolve) => setTimeout(resolve, FLUSH_MS).unref())]);
 }
 
-function contextOf({ traceparent, tracestate }: Trace) {
-  const { ROOT_CONTEXT, createTraceState, trace } = otel as NonNullable<typeof otel>;
+function contextOf({ traceparent, tracestate, baggage }: Trace) {
+  const { ROOT_CONTEXT, createTraceState, propagation, trace } = otel as NonNullable<typeof otel>;
+  const root = baggage ? propagation.setBaggage(ROOT_CONTEXT, propagation.createBaggage(decodeBaggage(baggage))) : ROOT_CONTEXT;
   const [, traceId, spanId, flags] = /^00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$/.exec(traceparent) ?? [];
-  if (!traceId || !spanId || !flags) return ROOT_CONTEXT;
+  if (!traceId || !spanId || !flags) return root;
   const traceState = createTraceState(tracestate);
-  return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true });
+  return trace.setSpanContext(root, { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true });
 }
 
-function traceOf(span: Span): Trace | undefined {
+/** Returns the trace of a span, or that of its parent if the span is not valid. */
+function traceOf(span: Span, parent: Trace, baggage: string): Trace {
   const context = span.spanContext();
-  if (!otel?.isSpanContextValid(context)) return undefined;
+  if (!otel?.isSpanContextValid(context)) return { traceparent: parent.traceparent, tracestate: parent.tracestate, baggage };
   const state = context.traceState?.serialize() ?? "";
   const flags = context.traceFlags.toString(16).padStart(2, "0");
-  return { traceparent: `00-${context.traceId}-${context.spanId}-${flags}`, tracestate: state.length <= STATE_CHARACTERS ? state : "" };
+  return { traceparent: `00-${context.traceId}-${context.spanId}-${flags}`, tracestate: state.length <= STATE_CHARACTERS ? state : "", baggage };
 }
 
 /** Returns a function's name without the directories of its module. */

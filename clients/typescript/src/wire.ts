@@ -32,9 +32,10 @@ export function encodeSubmit(
   { args, refArgs, keywords, actor, timeoutNs, trace }: Call,
   parent: TaskNumber | undefined,
 ): Uint8Array {
-  const { traceparent, tracestate } = trace;
-  const texts = 3 * (traceparent.length + tracestate.length) + (keywords?.reduce((sum, name) => sum + FIELD_BYTES + 3 * name.length, 0) ?? 0);
-  const message = new Writer(10 * FIELD_BYTES + texts + args.length + 2 * TASK_BYTES + refArgs.length * (20 + 3 * FIELD_BYTES));
+  const { traceparent, tracestate, baggage } = trace;
+  const texts =
+    3 * (traceparent.length + tracestate.length + baggage.length) + (keywords?.reduce((sum, name) => sum + FIELD_BYTES + 3 * name.length, 0) ?? 0);
+  const message = new Writer(11 * FIELD_BYTES + texts + args.length + 2 * TASK_BYTES + refArgs.length * (20 + 3 * FIELD_BYTES));
   message.uint(1, sequence);
   message.bytes(2, result, TASK_BYTES);
   message.uint(3, template);
@@ -49,6 +50,7 @@ export function encodeSubmit(
   message.uint(7, timeoutNs);
   if (traceparent) message.bytes(8, Buffer.from(traceparent));
   if (tracestate) message.bytes(9, Buffer.from(tracestate));
+  if (baggage) message.bytes(30, Buffer.from(baggage));
   if (parent) message.same(11, parent);
   if (keywords) for (const name of keywords) message.bytes(12, Buffer.from(name));
   return message.take();

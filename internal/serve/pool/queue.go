@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"time"
+
+	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
 // Outcome is what a request has shown about the health of its replica.
@@ -77,10 +79,12 @@ func (p *Pool[R]) acquire(ctx context.Context, affinity string, again bool) (*me
 	}
 	p.loadChanged()
 	p.mu.Unlock()
+	span := telemetry.StartWait(ctx)
 	select {
 	case <-w.done:
 	case <-ctx.Done():
 	}
+	span.End(nil)
 	p.mu.Lock()
 	if w.member == nil && w.err == nil {
 		p.queue.Remove(place)

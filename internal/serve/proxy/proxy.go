@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/serve/pool"
+	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
 // Config holds the limits of a proxy. Its zero value is usable.
@@ -59,6 +60,7 @@ func (e *StatusError) Error() string { return e.Text }
 type Proxy struct {
 	config    Config
 	tls       *tls.Config
+	tracer    *telemetry.Tracer
 	table     atomic.Pointer[table]
 	buffered  atomic.Int64
 	unrouted  meter
@@ -86,6 +88,9 @@ func New(c Config) (*Proxy, error) {
 	}
 	return p, nil
 }
+
+// SetTracer makes the proxy record a span for each request. It must be called before Serve.
+func (p *Proxy) SetTracer(t *telemetry.Tracer) { p.tracer = t }
 
 // Serve serves the connections of l until ctx is done, and then gives open requests a few seconds to finish. Handlers see the values of
 // ctx.
@@ -136,6 +141,7 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(ctx)
 	}
 	found := t.find(r.URL.Path)
+	r, span := telemetry.StartRequest(p.tracer, r, found.pattern())
 	if err == nil {
 		err = handle(found, w, r, body)
 	}
@@ -155,6 +161,7 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		counted = found.meter
 	}
 	counted.add(status, time.Since(began))
+	telemetry.EndRequest(span, status)
 	if w.hijacked != nil {
 		w.hijacked.linger()
 	} else if err != nil && begun {

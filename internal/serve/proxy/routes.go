@@ -24,6 +24,7 @@ type Route struct {
 
 type route struct {
 	Route
+	path  string
 	meter *meter
 }
 
@@ -42,7 +43,7 @@ func (p *Proxy) SetRoutes(routes map[string]Route, pools map[string]func() pool.
 	before := p.table.Load()
 	t := &table{routes: make(map[string]*route, len(routes)), pools: pools, routed: before.routed || len(routes) > 0}
 	for path, r := range routes {
-		t.routes[path] = &route{Route: r, meter: new(meter)}
+		t.routes[path] = &route{Route: r, path: path, meter: new(meter)}
 		t.longest = max(t.longest, len(path))
 		if known := before.routes[path]; known != nil {
 			t.routes[path].meter = known.meter
@@ -110,4 +111,12 @@ func (p *Proxy) answerItself(w *Response, r *http.Request, t *table) bool {
 		return false
 	}
 	return true
+}
+
+// pattern returns the path under which a route is registered, or "" for nil.
+func (r *route) pattern() string {
+	if r == nil {
+		return ""
+	}
+	return r.path
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"go.opentelemetry.io/otel/baggage"
+
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 )
 
@@ -184,7 +186,9 @@ func trace(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := is(5)(mobula.PythonFunction[int]("tools", "relay").Remote(ctx, 2, 3).Get(ctx)); err != nil {
+	way, _ := baggage.NewMemberRaw("way", awkward) // Without it, the sum is wrong.
+	bag, _ := baggage.New(way)
+	if err := is(105)(mobula.PythonFunction[int]("tools", "relay").Remote(baggage.ContextWithBaggage(ctx, bag), 2, 3).Get(ctx)); err != nil {
 		return err
 	}
 	_, err := io.Copy(io.Discard, os.Stdin)

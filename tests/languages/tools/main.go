@@ -6,14 +6,24 @@ import (
 	"errors"
 	"iter"
 	"os"
+
+	"go.opentelemetry.io/otel/baggage"
 )
 
 //go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen .
 
-// Add returns the sum of a and b.
+// Add returns the sum of a and b. It adds 100 if the baggage has come through all languages.
 //
 //mobula:remote
-func Add(a, b int) int { return a + b }
+func Add(ctx context.Context, a, b int) int {
+	if baggage.FromContext(ctx).Member("way").Value() == awkward+" python typescript" {
+		return a + b + 100
+	}
+	return a + b
+}
+
+// awkward is a value that baggage must escape.
+const awkward = "a b+c,d;e=%41ü"
 
 // Echo returns what it is given.
 //

@@ -19,7 +19,7 @@ const _ = stub.V3
 
 // AddRemote submits Add as a task and returns at once.
 //
-// Add returns the sum of a and b.
+// Add returns the sum of a and b. It adds 100 if the baggage has come through all languages.
 func AddRemote(ctx context.Context, a, b int, opts ...mobula.Option) mobula.Ref[int] {
 	call := stub.NewCall(ctx, mobulaFuncs.Add, 2, opts)
 	stub.Arg(call, a)
@@ -197,7 +197,7 @@ func init() {
 			if err := in.Err(); err != nil {
 				return err
 			}
-			result := Add(a, b)
+			result := Add(ctx, a, b)
 			stub.Set(out, result)
 			return out.Err()
 		},
@@ -324,7 +324,7 @@ func init() {
 // What follows does not compile if the source has changed since this file was generated. Then run go
 // generate.
 func _() {
-	type AddHasChanged_RunGoGenerate func(int, int) int
+	type AddHasChanged_RunGoGenerate func(context.Context, int, int) int
 	var _ AddHasChanged_RunGoGenerate = Add
 	type CountHasChanged_RunGoGenerate func(int) iter.Seq[int]
 	var _ CountHasChanged_RunGoGenerate = Count
@@ -349,7 +349,7 @@ func _() {
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/languages/tools", `
 {"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/languages/tools","name":"tools","doc":"Tools is a program of Go for the test of tests/languages: its functions are called from all languages, and its main calls those of all languages.","functions":[
-{"name":"Add","id":"github.com/mobula-dev/mobula/tests/languages/tools.Add","doc":"Add returns the sum of a and b.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Add","id":"github.com/mobula-dev/mobula/tests/languages/tools.Add","doc":"Add returns the sum of a and b. It adds 100 if the baggage has come through all languages.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Count","id":"github.com/mobula-dev/mobula/tests/languages/tools.Count","doc":"Count gives the numbers from 0 up to n.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"Die","id":"github.com/mobula-dev/mobula/tests/languages/tools.Die","doc":"Die ends its process.","options":{"isolation":"process","max_retries":"0"}},
 {"name":"Double","id":"github.com/mobula-dev/mobula/tests/languages/tools.Double","doc":"Double returns the numbers times two.","parameters":[{"name":"xs","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]},

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
 // Stub is the generated stub of a method with one parameter and one result, such as ModelHandle.PredictRemote.
@@ -45,13 +46,14 @@ type batcher[H Handle, In, Out any] struct {
 	method     Stub[H, []In, []Out]
 	size       int
 
-	mu   sync.Mutex      // guards the field below, and inputs and callers of batches
+	mu   sync.Mutex      // guards the field below, and inputs, traces and callers of batches
 	open *batch[In, Out] // the one that takes more calls, or nil
 }
 
 type batch[In, Out any] struct {
 	inputs  []In
-	callers int // who still wait; the last to leave cancels
+	traces  []context.Context // of the callers, only for their spans and baggage
+	callers int               // who still wait; the last to leave cancels
 	cancel  context.CancelFunc
 	done    chan struct{} // closed when outputs or err is set
 	outputs []Out
@@ -80,7 +82,7 @@ func (b *batcher[H, In, Out]) join(ctx context.Context, in In) (_ *batch[In, Out
 		b.open = &batch[In, Out]{cancel: cancel, done: make(chan struct{})}
 		go b.run(shared, b.open)
 	}
-	b.open.inputs = append(b.open.inputs, in)
+	b.open.inputs, b.open.traces = append(b.open.inputs, in), append(b.open.traces, ctx)
 	b.open.callers++
 	return b.open, len(b.open.inputs) - 1
 }
@@ -107,6 +109,8 @@ func (b *batcher[H, In, Out]) run(ctx context.Context, mine *batch[In, Out]) {
 	defer b.seal(mine)
 	mine.err = b.deployment.Do(ctx, func(h H) (err error) {
 		b.seal(mine)
+		ctx, span := telemetry.StartBatch(ctx, mine.traces[1:])
+		defer func() { span.End(err) }()
 		if mine.outputs, err = b.method(h, ctx, mine.inputs).Get(ctx); err == nil && len(mine.outputs) != len(mine.inputs) {
 			return fmt.Errorf("%s returned %d results for a batch of %d", b.deployment.config.Name, len(mine.outputs), len(mine.inputs))
 		}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/internal/serve/proxy"
 )
 
@@ -32,6 +33,9 @@ func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) erro
 	p, err := proxy.New(c)
 	if err != nil {
 		return errors.Join(err, l.Close())
+	}
+	if rt, _ := core.From(ctx); rt != nil {
+		p.SetTracer(rt.Tracer)
 	}
 	table, pools := map[string]proxy.Route{}, map[string]func() Counts{}
 	for path, endpoint := range routes {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import subprocess
+import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -74,13 +75,17 @@ def test_serve_lists_its_deployments(latest: Latest) -> None:
     def hello() -> str:
         return "hello"
 
-    serve.start(http_options={"port": 0})
+    url = serve.start(http_options={"port": 0}).root_url
     try:
         serve.run(hello.bind(), route_prefix="/hi")
         fields = "route", "name", "status", "replicas"
         eventually(
             lambda: [[d[f] for f in fields] for d in latest("serve", "RUNNING")["deployments"]] == [["/hi", "hello", "HEALTHY", {"RUNNING": 1}]]
         )
+        urllib.request.urlopen(f"{url}/hi").close()
+        with pytest.raises(Exception, match="no method"):
+            serve.get_app_handle("default").missing.remote().result()
+        eventually(lambda: latest("serve", "RUNNING")["deployments"][0].get("last_minute") == {"requests": 2, "errors": 1})
     finally:
         serve.shutdown()
 

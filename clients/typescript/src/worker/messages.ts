@@ -23,6 +23,11 @@ export interface Execute {
   timeoutNs: number;
   traceparent: string;
   tracestate: string;
+  baggage: string;
+  /** How long the task waited at the node. */
+  queuedNs: number;
+  /** When the node sent the task; 0 unless it is traced. */
+  sentUnixNs: number;
   readonly keywords: string[];
   /** Positions in the node's list of GPUs. */
   gpus: readonly number[];
@@ -45,6 +50,9 @@ export function decodeExecute(payload: Uint8Array): Execute {
     timeoutNs: 0,
     traceparent: "",
     tracestate: "",
+    baggage: "",
+    queuedNs: 0,
+    sentUnixNs: 0,
     keywords: [],
     gpus: [],
     checkpoint: undefined,
@@ -62,6 +70,9 @@ export function decodeExecute(payload: Uint8Array): Execute {
     else if (message.field === 10) execute.timeoutNs = message.number;
     else if (message.field === 11) execute.traceparent = message.text;
     else if (message.field === 12) execute.tracestate = message.text;
+    else if (message.field === 17) execute.queuedNs = message.number;
+    else if (message.field === 30) execute.baggage = message.text;
+    else if (message.field === 31) execute.sentUnixNs = message.number;
     else if (message.field === 14) execute.gpus = new Reader(message.bytes).packed();
     else if (message.field === 15) execute.keywords.push(message.text);
     else if (message.field === 18) execute.checkpoint = decodeResolved(message.bytes);
@@ -86,15 +97,17 @@ export interface TaskOutcome {
   readonly results: readonly Uint8Array[];
   readonly failed: boolean;
   readonly runNs: number;
+  /** How long a traced task waited in this process. */
+  readonly waitedNs?: number;
   readonly exitActor?: boolean;
   readonly exitWorker?: boolean;
   /** The names of the errors, which the caller's retry options may match. */
   readonly errorNames?: readonly string[];
 }
 
-export function encodeDone(task: TaskNumber, { results, failed, runNs, exitActor, exitWorker, errorNames = [] }: TaskOutcome): Uint8Array {
+export function encodeDone(task: TaskNumber, { results, failed, runNs, waitedNs, exitActor, exitWorker, errorNames = [] }: TaskOutcome): Uint8Array {
   const names = errorNames.map((name) => Buffer.from(name));
-  const message = new Writer([...results, ...names].reduce((sum, part) => sum + FIELD_BYTES + part.length, 6 * FIELD_BYTES));
+  const message = new Writer([...results, ...names].reduce((sum, part) => sum + FIELD_BYTES + part.length, 7 * FIELD_BYTES));
   message.same(1, task);
   for (const result of results) message.bytes(2, result);
   if (failed) message.uint(3, 1);
@@ -102,6 +115,7 @@ export function encodeDone(task: TaskNumber, { results, failed, runNs, exitActor
   if (exitActor) message.uint(5, 1);
   for (const name of names) message.bytes(6, name);
   if (exitWorker) message.uint(7, 1);
+  if (waitedNs) message.uint(30, waitedNs);
   return message.take();
 }
 

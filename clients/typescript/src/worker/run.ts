@@ -23,6 +23,7 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   const uses: Entry[] = [];
   if (execute.needsPermit && !(await worker.permit.acquire())) return; // the session has ended, so the process exits
   const started = performance.now();
+  const waitedNs = execute.sentUnixNs && Math.max(1, Date.now() * 1e6 - execute.sentUnixNs);
   let outcome: Pick<TaskOutcome, "results" | "failed" | "errorNames">;
   if (execute.gpus.length > 0 && worker.gpuIds.length === 0) worker.gpuIds = assignGpus(execute.gpus); // before the task's module is loaded
   call.gpuIds = worker.gpuIds;
@@ -32,7 +33,11 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
     const args = await argumentsOf(worker, call);
     worker.contracts.convert(template, args);
     call.began = true;
-    const attributes = { "mobula.task.id": Buffer.from(execute.taskId).toString("hex"), "mobula.attempt": execute.attempt };
+    const attributes = {
+      "mobula.task.id": Buffer.from(execute.taskId).toString("hex"),
+      "mobula.attempt": execute.attempt,
+      "mobula.queue_ns": execute.queuedNs + waitedNs,
+    };
     const results = await traced(template.name, execute, attributes, (trace) => {
       call.trace = trace;
       return runWithin(call, async () => resultsOf(worker, call, await code(...(args as never[]))));
@@ -56,7 +61,7 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   // CUDA keeps the devices that it saw first, and their memory, so the next task needs a new process.
   const exitWorker = execute.gpus.length > 0 && template.kind === TemplateKind.FUNCTION;
   worker.leaving ||= exitWorker;
-  const done = encodeDone(call.number, { ...outcome, exitActor, exitWorker, runNs: (performance.now() - started) * 1e6 });
+  const done = encodeDone(call.number, { ...outcome, exitActor, exitWorker, waitedNs, runNs: (performance.now() - started) * 1e6 });
   session.enqueue(FrameKind.DONE, done, uses);
   for (const entry of uses) session.release(entry);
   if (exitWorker) session.whenWritten(() => worker.end());

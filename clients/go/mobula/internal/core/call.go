@@ -247,6 +247,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 		})
 	}
 	sub.Traceparent, sub.Tracestate = telemetry.Inject(ctx)
+	sub.Baggage = telemetry.InjectBaggage(ctx)
 	var objects []session.Object
 	var stream *session.Stream
 	var first *session.Object

@@ -37,8 +37,8 @@ type Submission struct {
 	CallerPC uintptr
 	// Timeout is the time that the task has from now; 0 is without limit.
 	Timeout time.Duration
-	// Traceparent and Tracestate are the caller's trace context.
-	Traceparent, Tracestate string
+	// Traceparent, Tracestate and Baggage are the caller's trace context.
+	Traceparent, Tracestate, Baggage string
 
 	stream *items // of SubmitStream
 }
@@ -99,7 +99,7 @@ func fillSubmit(m *mobulav1.Submit, sub *Submission) {
 	refs := m.RefArgs[:0]
 	*m = mobulav1.Submit{
 		TaskId: sub.TaskID[:], Args: sub.Args, Parent: sub.Parent, TimeoutNs: int64(sub.Timeout),
-		Traceparent: sub.Traceparent, Tracestate: sub.Tracestate, Keywords: sub.Keywords,
+		Traceparent: sub.Traceparent, Tracestate: sub.Tracestate, Baggage: sub.Baggage, Keywords: sub.Keywords,
 	}
 	for i := range sub.Refs {
 		refs = append(refs, &mobulav1.RefArg{

@@ -66,7 +66,7 @@ func (w *Worker) finish(c *call, o *outcome) {
 	if o.args != nil {
 		o.args.Close()
 	}
-	done.RunNs = max(1, int64(time.Since(c.started)))
+	done.RunNs, done.WaitedNs = max(1, int64(time.Since(c.started))), c.waitedNs
 	if c.task != nil {
 		done.ExitActor = c.task.Exits()
 	}
@@ -294,11 +294,15 @@ func (w *Worker) context(c *call) (context.Context, telemetry.Active, error) {
 		}
 	}
 	ctx := core.WithTask(context.Background(), w.rt, t)
+	ctx = telemetry.ExtractBaggage(telemetry.Extract(ctx, m.GetTraceparent(), m.GetTracestate()), m.GetBaggage())
 	var span telemetry.Active
 	if w.rt.Tracer.Enabled() {
-		ctx, span = w.rt.Tracer.Start(telemetry.Extract(ctx, m.GetTraceparent(), m.GetTracestate()), telemetry.Run, telemetry.Attributes{
+		if sent := m.GetSentUnixNs(); sent > 0 {
+			c.waitedNs = max(1, time.Now().UnixNano()-sent)
+		}
+		ctx, span = w.rt.Tracer.Start(ctx, telemetry.Run, telemetry.Attributes{
 			Function: c.tmpl.frame.GetName(), Name: c.tmpl.frame.GetOptions().GetName(), Task: tid, Attempt: m.GetAttempt(), Actor: t.Actor,
-			Incarnation: m.GetIncarnation(), Queued: time.Duration(m.GetQueuedNs()),
+			Incarnation: m.GetIncarnation(), Queued: time.Duration(m.GetQueuedNs() + c.waitedNs),
 		})
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

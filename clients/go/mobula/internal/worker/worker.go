@@ -85,6 +85,7 @@ type call struct {
 	task    *core.Task
 
 	runs       bool   // its task has started and has not finished
+	waitedNs   int64  // how long it waited in this process; 0 while tracing is off
 	read       uint64 // items of its stream that were read
 	blocks     int    // the number of gets in which the task is blocked
 	asked      bool   // the node may not have released its CPU, because the requested object may be ready

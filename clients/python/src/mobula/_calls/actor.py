@@ -125,7 +125,7 @@ class ActorClass(Generic[T]):
             args, kwargs = put_large(s, args, kwargs, False)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
         task = current.get()
-        span, traceparent, tracestate = begin_submit(self._class_name, task, name or "")
+        span, traceparent, tracestate, baggage = begin_submit(self._class_name, task, name or "")
         try:
             actor_id = s.submit(
                 template.number,
@@ -136,6 +136,7 @@ class ActorClass(Generic[T]):
                 call_site=call_site(s, sys._getframe(1)),
                 traceparent=traceparent,
                 tracestate=tracestate,
+                baggage=baggage,
             )
         except BaseException as e:
             if span is not None:

@@ -103,7 +103,7 @@ class Call:
         """Submits a call whose arguments were checked, and returns the result of `.remote`. The call site is two frames up."""
         s = self.session
         task = current.get()
-        plain = self.field and not kwargs and process.tracer is None and (task is None or not task.execute.traceparent)
+        plain = self.field and not kwargs and process.tracer is None and (task is None or not (task.execute.traceparent or task.execute.baggage))
         if plain and (encoded := encode_arguments(args, ObjectRef) if args else _no_arguments):
             frame = sys._getframe(2)
             known = _sites.numbers.get((id(frame.f_code), frame.f_lasti))
@@ -123,9 +123,9 @@ class Call:
             self.large = True
             args, kwargs = put_large(s, args, kwargs, self.portable)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
-        span, traceparent, tracestate = None, "", ""
-        if process.tracer is not None or (task is not None and task.execute.traceparent):
-            span, traceparent, tracestate = begin_submit(self.name, task)
+        span, traceparent, tracestate, baggage = None, "", "", ""
+        if process.tracer is not None or (task is not None and (task.execute.traceparent or task.execute.baggage)):
+            span, traceparent, tracestate, baggage = begin_submit(self.name, task)
         try:
             task_id = s.submit(
                 self.template,
@@ -139,6 +139,7 @@ class Call:
                 call_site=call_site(s, sys._getframe(2)),
                 traceparent=traceparent,
                 tracestate=tracestate,
+                baggage=baggage,
                 name=self.display_name,
             )
         except BaseException as e:

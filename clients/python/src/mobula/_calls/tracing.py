@@ -12,12 +12,13 @@ from __future__ import annotations
 import os
 import sys
 import threading
+import time
 from typing import TYPE_CHECKING, Any
 
 from mobula._session.process import Task, process
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from types import FrameType
 
     from opentelemetry.context import Context
@@ -43,9 +44,11 @@ _STATE_MAX = 512
 class Span:
     """A span that has started, and the trace context for its children."""
 
-    __slots__ = ("_span", "_token", "traceparent", "tracestate")
+    __slots__ = ("_span", "_token", "baggage", "traceparent", "tracestate", "waited_ns")
 
-    def __init__(self, span: OTelSpan, token: Any = None) -> None:
+    def __init__(self, span: OTelSpan, token: Any = None, *, baggage: str = "", waited_ns: int = 0) -> None:
+        self.baggage = baggage
+        self.waited_ns = waited_ns  # how long the task of a run span waited in this process
         self._span: OTelSpan | None = span
         self._token = token
         self.traceparent, self.tracestate = headers(span)
@@ -112,37 +115,66 @@ class Tracer:
 
         The parent is the current span of the calling code, or else the run span of the calling task.
         """
-        from opentelemetry import trace
+        from opentelemetry import baggage, trace
 
-        parent = None
+        from mobula._calls.baggage import encode
+
+        parent, entries = None, baggage.get_all()
         if task is not None and not trace.get_current_span().get_span_context().is_valid:
-            parent = extract(task.execute.traceparent, task.execute.tracestate)
+            parent = extract(task.execute.traceparent, task.execute.tracestate, task.execute.baggage)
+            entries = entries or baggage.get_all(parent)
         attributes = {**self._own, "mobula.function": function, "mobula.call_site": _call_site()}
         if name:
             attributes["mobula.name"] = name
-        return Span(self._tracer.start_span(f"submit {function.rpartition('/')[2]}", parent, trace.SpanKind.CLIENT, attributes))
+        span = self._tracer.start_span(f"submit {function.rpartition('/')[2]}", parent, trace.SpanKind.CLIENT, attributes)
+        return Span(span, baggage=encode(entries))
 
     def run(self, execute: session_pb2.Execute, task: Task) -> Span:
         """Starts the span of a run, and makes it the current span of the calling code."""
         from opentelemetry import context, trace
 
         function = task.template.name
+        waited_ns = execute.sent_unix_ns and max(1, time.time_ns() - execute.sent_unix_ns)
         attributes: dict[str, str | int] = {
             **self._own,
             "mobula.function": function,
             "mobula.task.id": task.task_id.hex(),
             "mobula.attempt": max(1, execute.attempt),
-            "mobula.queue_ns": execute.queued_ns,
+            "mobula.queue_ns": execute.queued_ns + waited_ns,
         }
         if task.display_name:
             attributes["mobula.name"] = task.display_name
         if task.actor_id:
             attributes["mobula.actor.id"] = task.actor_id.hex()
             attributes["mobula.incarnation"] = execute.incarnation
-        parent = extract(execute.traceparent, execute.tracestate)
+        parent = extract(execute.traceparent, execute.tracestate, execute.baggage)
         span = self._tracer.start_span(f"run {function}", parent, trace.SpanKind.SERVER, attributes)
-        token = context.attach(trace.set_span_in_context(span))
-        return Span(span, token)
+        token = context.attach(trace.set_span_in_context(span, parent))
+        return Span(span, token, waited_ns=waited_ns)
+
+    def wait(self, name: str) -> Span:
+        """Starts a child of the current span. Any thread may end it."""
+        return Span(self._tracer.start_span(name))
+
+    def current(self) -> Context:
+        """Returns the current span and baggage, for `batch`."""
+        from opentelemetry import context
+
+        return context.get_current()
+
+    def batch(self, callers: Sequence[Context]) -> Span:
+        """Starts the span of work for several callers, and makes it the current span.
+
+        It is a child of the first caller's span, and links to those of the others. Its baggage is what all callers share.
+        """
+        from opentelemetry import baggage, context, trace
+
+        parent, *others = callers
+        for key, value in baggage.get_all(parent).items():
+            if any(baggage.get_baggage(key, other) != value for other in others):
+                parent = baggage.remove_baggage(key, parent)
+        span = self._tracer.start_span("batch", parent, links=[trace.Link(trace.get_current_span(c).get_span_context()) for c in others])
+        return Span(span, context.attach(trace.set_span_in_context(span, parent)))
 
     def close(self) -> None:
         """Exports the remaining spans, and waits at most two seconds for that."""
@@ -192,14 +224,20 @@ def _call_site() -> str:
     return "" if frame is None else f"{frame.f_code.co_filename}:{frame.f_lineno}"
 
 
-def extract(traceparent: str, tracestate: str) -> Context:
-    """Returns the context of a remote span, or an empty context if the headers are malformed."""
+def extract(traceparent: str, tracestate: str, baggage: str = "") -> Context:
+    """Returns the context of a remote span with its baggage. Malformed headers are ignored."""
+    from opentelemetry.baggage import set_baggage
     from opentelemetry.context import Context
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+    from mobula._calls.baggage import decode
+
+    root = Context()
+    for key, value in decode(baggage).items():
+        root = set_baggage(key, value, root)
     if not traceparent:
-        return Context()
-    return TraceContextTextMapPropagator().extract({"traceparent": traceparent, "tracestate": tracestate}, Context())
+        return root
+    return TraceContextTextMapPropagator().extract({"traceparent": traceparent, "tracestate": tracestate}, root)
 
 
 def open_tracer(role: str) -> Tracer | None:
@@ -331,9 +369,9 @@ def _timeout_s() -> float:
         raise ValueError(f"OTEL_EXPORTER_OTLP_TIMEOUT is {_env('TIMEOUT')!r}: it must be a number of milliseconds") from None
 
 
-def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[protocols.Span | None, str, str]:
+def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[protocols.Span | None, str, str, str]:
     """Starts the span of a call if tracing is on. Returns the span and the trace context to send with the call."""
     if process.tracer is not None:
         span = process.tracer.submit(function, task, name)
-        return span, span.traceparent, span.tracestate
-    return (None, "", "") if task is None else (None, task.execute.traceparent, task.execute.tracestate)
+        return span, span.traceparent, span.tracestate, span.baggage
+    return (None, "", "", "") if task is None else (None, task.execute.traceparent, task.execute.tracestate, task.execute.baggage)

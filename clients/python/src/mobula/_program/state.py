@@ -70,6 +70,8 @@ class Listing:
         request = getattr(state_pb2, f"{method}Request")()
         if method != "ListNodes":  # the control plane has all nodes
             request.scope = state_pb2.SCOPE_CLUSTER
+        if method == "ListJobs":
+            request.hide_internal = True
         for column, operator, value in self.filters:
             if operator == "=" and column in ids:
                 binary = id_bytes(value, 20 if column == "object_id" else 16)

@@ -135,6 +135,7 @@ class Session(Connection):
         call_site: int = 0,
         traceparent: str = "",
         tracestate: str = "",
+        baggage: str = "",
         name: str = "",
     ) -> bytes:
         """Submits one call and returns its task id. It waits only if there is no credit.
@@ -157,8 +158,8 @@ class Session(Connection):
             parts += (tags.SUBMIT_CALL_SITE, varint(call_site))
         if actor_id:
             parts += (_ACTOR_ID, actor_id)
-        if ref_args or keywords or traceparent or name:
-            parts.append(rare_fields(ref_args, keywords, traceparent, tracestate, name))
+        if ref_args or keywords or traceparent or name or baggage:
+            parts.append(rare_fields(ref_args, keywords, traceparent, tracestate, name, baggage))
         body = b"".join(parts)
         oid = task_id + INDEX_0
         target: bytes | MultiResult | Stream = oid

@@ -214,9 +214,11 @@ def asked_for(ids: Sequence[bytes], need: int) -> bytes:
     return session_pb2.Blocked(asked=session_pb2.Awaited(object_ids=b"".join(ids), need=need)).SerializeToString()
 
 
-def rare_fields(ref_args: Sequence[tuple[int, bytes]], keywords: Sequence[str], traceparent: str, tracestate: str = "", name: str = "") -> bytes:
+def rare_fields(
+    ref_args: Sequence[tuple[int, bytes]], keywords: Sequence[str], traceparent: str, tracestate: str = "", name: str = "", baggage: str = ""
+) -> bytes:
     """Returns the encoded fields of a Submit that few calls use."""
-    m = session_pb2.Submit(keywords=keywords, traceparent=traceparent, tracestate=tracestate, name=name)
+    m = session_pb2.Submit(keywords=keywords, traceparent=traceparent, tracestate=tracestate, name=name, baggage=baggage)
     for position, oid in ref_args:
         m.ref_args.add(position=position, object_id=oid)
     return m.SerializeToString()

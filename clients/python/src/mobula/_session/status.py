@@ -25,6 +25,13 @@ _TEXT_MAX = 200
 _CHARACTERS = {"name": 300, "path": 1000, "checkpoint": 1000, "error": 500, "message": 500}
 
 
+class Verbatim:
+    """A part of a document that is published as it is. It must be valid as JSON, and its publisher limits its size."""
+
+    def __init__(self, value: object) -> None:
+        self.value = value
+
+
 class StatusPublisher:
     """Publishes one document again and again. No method raises an exception or waits for the node.
 
@@ -114,6 +121,8 @@ def _plain(value: object, name: str = "", depth: int = 0) -> object:
     """Converts a value to a small one that JSON can express. Any other value becomes the name of its type, because its repr may be slow."""
     if value is None or isinstance(value, bool):
         return value
+    if isinstance(value, Verbatim):
+        return value.value
     if isinstance(value, BaseException):
         last_line = str(value).strip().rpartition("\n")[2]
         value = f"{type(value).__name__}: {last_line}"

@@ -149,6 +149,7 @@ class Work:
         error_names: Sequence[str] = (),
         exit_actor: bool = False,
         exit_worker: bool = False,
+        waited_ns: int = 0,
     ) -> None:
         """Sends the outcome of a task: one value for each result, or an encoded ErrorValue.
 
@@ -159,7 +160,7 @@ class Work:
         handle = execute.handle
         run_ns = run_ns if run_ns > 0 else 1
         payloads = self._payloads
-        if error is None and len(results) == 1 and not exit_actor and not exit_worker:
+        if error is None and len(results) == 1 and not exit_actor and not exit_worker and not waited_ns:
             (packed,) = results
             if packed.size <= payloads.inline_max and not packed.buffers and not packed.refs:
                 self._end(handle, done_frame(handle, packed.format, packed.meta, run_ns))
@@ -181,6 +182,8 @@ class Work:
                     value = payloads.shared().write(packed)
                 parts += (tags.DONE_RESULTS, varint(len(value)), value)
         parts += (tags.DONE_RUN_NS, varint(run_ns))
+        if waited_ns:
+            parts.append(session_pb2.Done(waited_ns=waited_ns).SerializeToString())
         if exit_actor:
             parts += (tags.DONE_EXIT_ACTOR, tags.TRUE)
         if exit_worker:

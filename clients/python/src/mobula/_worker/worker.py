@@ -331,12 +331,12 @@ class Worker:
             task.span.end()
         run_ns = time.perf_counter_ns() - started
         if isinstance(packed, bytes):
-            if not task.exits and not entry.max_calls:
+            if not task.exits and not entry.max_calls and task.span is None:
                 self.work.done_scalar(task.handle, packed, run_ns)
                 return
             packed = [_values.Packed(_values.MSGPACK, packed, [], [], len(packed))]
         spent = 0 < entry.max_calls <= entry.runs
-        self.work.done(execute, packed, run_ns, exit_actor=task.exits, exit_worker=spent)
+        self.work.done(execute, packed, run_ns, exit_actor=task.exits, exit_worker=spent, waited_ns=task.span.waited_ns if task.span else 0)
         self._spent |= spent
 
     def fail(self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int) -> None:
@@ -371,6 +371,7 @@ class Worker:
                 error=error,
                 error_names=errors.exception_names(e),
                 exit_worker=spent,
+                waited_ns=task.span.waited_ns if task.span else 0,
             )
             self._spent |= spent
         finally:

@@ -18,7 +18,7 @@ import mobula
 from mobula import serve
 from mobula._program.lookup import long_running_address
 from mobula._runtime_env import merge, snapshot
-from mobula.serve import _api, _manifest
+from mobula.serve import _actors, _api, _manifest
 from mobula.serve._deploy import deploy_config
 from mobula.serve._specs import AppSpec
 from mobula.serve.config import ProxyLocation
@@ -207,7 +207,7 @@ def _start(options: argparse.Namespace) -> None:
 
 
 def _status(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address())
+    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS)
     status = serve.status()
     if options.name is not None and options.name not in status.applications:
         raise RayServeException(f"there is no application {options.name!r}")
@@ -215,7 +215,7 @@ def _status(options: argparse.Namespace) -> None:
 
 
 def _config(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address())
+    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS)
     entries = [entry for name, entry in (_api.call_if_running("entries") or {}).items() if options.name in (None, name)]
     if options.name is not None and not entries:
         raise RayServeException(f"no application {options.name!r} has been deployed from a file")
@@ -223,7 +223,7 @@ def _config(options: argparse.Namespace) -> None:
 
 
 def _shutdown(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address())
+    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS)
     if not options.yes and sys.stdin.isatty() and input("Delete all Serve applications of this cluster? [y/N] ").strip().lower() not in ("y", "yes"):
         raise RayServeException("nothing was deleted")
     serve.shutdown()

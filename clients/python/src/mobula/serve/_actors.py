@@ -24,6 +24,8 @@ from mobula.serve.exceptions import RayServeException
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 NAMESPACE = "serve"
+OWN_JOBS = "mobula.dev/serve"
+"""The namespace of the commands that run no code of the user. Lists of jobs hide them."""
 CONTROLLER = "SERVE_CONTROLLER_ACTOR"
 OWNER = "SERVE_OWNER"
 """The name of the actor that exits with the program that has called ``start(detached=False)``."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, overload
 
 from mobula._annotations import read_signature
+from mobula._session.process import process
 from mobula.serve import _context
 from mobula.serve.config import check_numbers
 from mobula.serve.exceptions import RayServeException
@@ -41,6 +42,7 @@ class _Caller:
     kwargs: dict[str, Any]
     arrived: float
     next: asyncio.Future[Any]
+    trace: object  # None while tracing is off
 
     def give(self, result: object) -> None:
         if not self.next.done():
@@ -95,7 +97,7 @@ class _Batcher:
         owner, args = args[:owned], args[owned:]
         key = (loop, *map(id, owner), model, len(args), *sorted(kwargs))
         line = self._lines.get(key) or self._lines.setdefault(key, _Line(owner))
-        caller = _Caller(args, kwargs, loop.time(), loop.create_future())
+        caller = _Caller(args, kwargs, loop.time(), loop.create_future(), process.tracer and process.tracer.current())
         line.waiting.append(caller)
         if self.options.batch_size_fn or len(line.waiting) >= self.options.max_batch_size:
             line.news.set()
@@ -118,11 +120,15 @@ class _Batcher:
         _context.request.set(_context.Request(model_id=model))
         try:
             while callers := await self._gather(line):
+                span, error = process.tracer.batch([caller.trace for caller in callers]) if process.tracer else None, None
                 try:
                     await self._run(line.owner, callers)
                 except (Exception, asyncio.CancelledError) as e:
+                    error = e
                     for caller in callers:
                         caller.fail(e)
+                if span is not None:
+                    span.end(error)
                 await asyncio.sleep(0)  # the answers leave before a function that never waits begins the next batch
         finally:
             line.workers.discard(asyncio.current_task())

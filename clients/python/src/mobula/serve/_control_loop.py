@@ -27,6 +27,7 @@ from mobula.serve._replica_set import FAILURES, ReplicaSet, spawn
 from mobula.serve._scaling import Scaling
 from mobula.serve._specs import AppSpec, Table
 from mobula.serve._status import status_publisher
+from mobula.serve._traffic import History
 from mobula.serve.exceptions import RayServeException
 
 _ROUND_S = 0.1
@@ -74,6 +75,7 @@ class ControlLoop:
         self._due = asyncio.Event()
         self._round_finished = asyncio.Event()
         self.scaling = Scaling(state)
+        self.traffic = History(time.time())
         self.proxies = ProxySet(state, self.nodes, self.wake)
         self._replicas = ReplicaSet(state, self.nodes, self.wake, self._released)
         self._stored = b""
@@ -119,7 +121,7 @@ class ControlLoop:
         await self.until(lambda: not self.proxies.holds(replica_id))
 
     async def _run(self) -> None:
-        status = status_publisher(self.state, self.nodes)
+        status = status_publisher(self.state, self.nodes, self.traffic, self._replicas.actor_id)
         while not self.ended:
             status.poll()
             self._due.clear()

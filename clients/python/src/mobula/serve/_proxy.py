@@ -11,15 +11,18 @@ import contextlib
 import dataclasses
 import json
 import os
+import secrets
 import socket
 import sys
 import time
 from dataclasses import dataclass, field
+from typing import Any
 
+from mobula import ActorHandle
 from mobula._program.node import StartError, find_binary
 from mobula._session.process import session
-from mobula.serve import _actors
-from mobula.serve._replica_set import spawn
+from mobula.serve import _actors, _traffic
+from mobula.serve._replica_set import FAILURES, spawn
 from mobula.serve._specs import Settings
 from mobula.serve.exceptions import RayServeException
 
@@ -46,6 +49,27 @@ class Report:
 def nanoseconds(seconds: float | None) -> int:
     """Returns a time as a Go duration, in which 0 stands for None."""
     return 0 if seconds is None else max(1, int(min(seconds, 1e9) * 1e9))
+
+
+class _TrafficRelay:
+    """Passes the traffic of one process on to the controller. While a report is under way, it drops the next ones, which later ones repeat."""
+
+    def __init__(self) -> None:
+        self._id = secrets.token_hex(8)
+        self._controller: ActorHandle[Any] | None = None
+        self._sending: asyncio.Task[None] | None = None
+
+    def offer(self, report: _traffic.Report) -> None:
+        if self._sending is None or self._sending.done():
+            self._sending = spawn(self._send(report))
+
+    async def _send(self, report: _traffic.Report) -> None:
+        try:
+            self._controller = self._controller or await asyncio.to_thread(_actors.find, _actors.CONTROLLER, None, _POLL_S)
+            if self._controller is not None and hasattr(self._controller, "note_traffic"):
+                await self._controller.note_traffic.remote(self._id, report)
+        except FAILURES:
+            self._controller = None
 
 
 class ServeProxy:
@@ -122,10 +146,15 @@ class ServeProxy:
         self._process = process
         self._send_plan()
         last_message = asyncio.ensure_future(_forward(process.stderr))
+        relay = _TrafficRelay()
         try:
             async for line in process.stdout:
-                if line.endswith(b"\n"):  # Otherwise the process was killed while it wrote the line.
-                    self._set_report(Report(url=url, **json.loads(line)))
+                if not line.endswith(b"\n"):  # The process was killed while it wrote the line.
+                    continue
+                if "traffic" in (fields := json.loads(line)):
+                    relay.offer(fields["traffic"])
+                else:
+                    self._set_report(Report(url=url, **fields))
             self._set_report(dataclasses.replace(self._report, serial=0, loads={}))
             return f"status {await process.wait()}. {await last_message}".strip()
         except asyncio.CancelledError:
@@ -144,6 +173,7 @@ class ServeProxy:
             "Address": session().address,
             "Namespace": _actors.NAMESPACE,
             "ReplicaPrefix": _actors.REPLICA,
+            "ReportTraffic": True,
             "Listener": listener,
             "RootPath": o.root_path.rstrip("/"),
             "HTTP": {

@@ -12,6 +12,7 @@ from typing import Any
 
 import mobula
 from mobula._annotations import read_signature
+from mobula._session.process import process
 from mobula.serve import _asgi, _context, _ingress, _logs, _threads
 from mobula.serve._batch import batch
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
@@ -61,11 +62,15 @@ class _Limiter:
 
     async def __aenter__(self) -> None:
         self.requests += 1
+        span = process.tracer.wait("wait in the replica") if process.tracer is not None and self._slots.locked() else None
         try:
             await self._slots.acquire()
         except asyncio.CancelledError:
             self.requests -= 1
             raise
+        finally:
+            if span is not None:
+                span.end()
 
     async def __aexit__(self, *_: object) -> None:
         self.requests -= 1

@@ -163,6 +163,10 @@ class ReplicaSet:
         self._configuring: dict[str, asyncio.Task[None]] = {}
         self._adopted = set(state.replicas)  # an earlier controller has started these
 
+    def actor_id(self, replica_id: str) -> str:
+        """Returns the id of a running replica's actor in hexadecimal, or an empty string."""
+        return self._actors[replica_id]._actor_id.hex() if replica_id in self._actors else ""
+
     def act(self) -> None:
         """Starts the work that the state asks for. The state must have been stored, so that no actor exists without a record."""
         for replica in list(self._state.replicas.values()):

@@ -21,8 +21,9 @@ import mobula
 from mobula import ActorHandle, ObjectRefGenerator
 from mobula._calls.refs import _deliver
 from mobula._session.process import process, session
-from mobula.exceptions import RayActorError, RayError, RayTaskError
-from mobula.serve import _actors, _store
+from mobula._session.protocols import Span
+from mobula.exceptions import RayActorError, RayError, RayTaskError, TaskCancelledError
+from mobula.serve import _actors, _store, _traffic
 from mobula.serve._context import Request
 from mobula.serve._specs import Table, key_of
 from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, ReplicaUnavailableError, RequestCancelledError
@@ -51,10 +52,19 @@ class Call:
         self.sent: Any = None
         self.cancelled = False
         self.misses = 0
+        self.began = 0.0  # when the router got it, on the monotonic clock
+        self._wait: Span | None = None
         self._context = contextvars.copy_context()  # so that it is a child of the task that made it, whichever thread sends it
+
+    def trace_wait(self) -> None:
+        """Starts the span of the call's time in the router's queue."""
+        if process.tracer is not None:
+            self._wait = self._context.copy().run(process.tracer.wait, "wait for a replica")
 
     def send(self, replica: ActorHandle[Any]) -> Any:
         """Submits an attempt, and returns its ref or stream."""
+        if self._wait is not None:
+            self._wait.end()
         method = replica.stream if self.stream else replica.call
         sent = self.sent = self._context.run(method.remote, self.method, *self.request, *self.args, **self.kwargs)
         if self.cancelled:
@@ -63,6 +73,8 @@ class Call:
 
     def finish(self, result: object = None, error: BaseException | None = None) -> None:
         """Gives the call its outcome, unless it has one."""
+        if self._wait is not None:
+            self._wait.end(error)
         with contextlib.suppress(InvalidStateError):
             if error is None:
                 self.outcome.set_result(result)
@@ -102,6 +114,8 @@ class Router:
         self._queue: OrderedDict[Call, None] = OrderedDict()
         self._turn = 0
         self._used = True
+        self._meter = _traffic.Meter()
+        self._report_at = 0.0  # only the router's thread uses it
         self._replicas: dict[str, ActorHandle[Any]] = {}  # by id; only the router's thread uses it
         threading.Thread(target=self._follow, name="mobula-serve-router", daemon=True).start()
 
@@ -112,12 +126,24 @@ class Router:
 
     def submit(self, call: Call) -> None:
         """Sends a call as soon as a replica has room."""
+        call.began = call.began or time.monotonic()
+        if process.tracer is not None and self._is_full():
+            call.trace_wait()
         with self._guard:
             self._used = True
             self._queue[call] = None
             if call.misses:
                 self._queue.move_to_end(call, last=False)
         self._dispatch()
+
+    def _is_full(self) -> bool:
+        with self._guard:
+            return self._table is None or bool(self._queue) or all(n >= self._table.max_ongoing for n in self._ongoing.values())
+
+    def _count(self, call: Call, error: BaseException | None) -> None:
+        failed = error is not None and not call.cancelled and not isinstance(error, TaskCancelledError)
+        with self._guard:
+            self._meter.add(time.time(), time.monotonic() - call.began, failed=failed)
 
     def withdraw(self, call: Call) -> None:
         """Takes a call out of the queue."""
@@ -126,6 +152,7 @@ class Router:
 
     def send_now(self, call: Call) -> Any:
         """Sends a call whether or not there is room, once, and returns its ref. It waits only while there is no replica at all."""
+        call.began = time.monotonic()
         with self._guard:
             self._used = True
             self._changed.wait_for(lambda: self._ongoing or self._refusal())
@@ -170,9 +197,11 @@ class Router:
                     call = next(reversed(self._queue))
                     error = BackPressureError(f"{self._table.max_queued} calls wait for {self._key}, which is the limit max_queued_requests")
                 else:
+                    self._meter.note_queue(time.time(), len(self._queue))
                     return
                 del self._queue[call]
             if replica is None:
+                self._count(call, error)
                 call.finish(error=error)
             else:
                 self._send(call, replica)
@@ -211,6 +240,7 @@ class Router:
             self.submit(call)
             return
         self._dispatch()
+        self._count(call, error)
         call.args, call.kwargs = [], {}
         if call.stream:
             call.finish(call.sent)
@@ -247,9 +277,13 @@ class Router:
         with self._guard:
             load = [len(self._queue) + sum(self._ongoing.values()) or (_IN_USE if self._used else 0), len(self._queue)]
             self._used = False
+            samples = self._meter.recent(time.time())
         with process.lock:  # A call after the end of the session would start a new node.
             if not self.connected:
                 raise ConnectionError("the session is closed")
+            if samples and time.monotonic() >= self._report_at and hasattr(controller, "note_traffic"):  # An earlier version lacks it.
+                self._report_at = time.monotonic() + _traffic.REPORT_EVERY_S
+                controller.note_traffic.remote(self._id, {self._key: samples}).future()  # If it fails, the poll fails too.
             reply = controller.follow.remote(self._key, self._table, self._id, load).future()
         table: Table | None = reply.result()
         return table
