@@ -21,7 +21,7 @@ export const WEB = fileURLToPath(new URL("../../", import.meta.url));
 export const JOB_LINE = /^job ([0-9a-f]{32})$/m;
 
 const MOBULA = process.env.MOBULA_BINARY || join(WEB, "../../../bin/mobula");
-const PYTHON = process.env.MOBULA_PYTHON || join(WEB, "../../../.venv/bin/python");
+export const PYTHON = process.env.MOBULA_PYTHON || join(WEB, "../../../.venv/bin/python");
 
 /** Waits for PATIENCE_MS by default, because a browser is slow on a busy machine. */
 export const eventually: typeof framework.eventually = (what, look, timeoutMs = PATIENCE_MS) => framework.eventually(what, look, timeoutMs);

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 
 import type { Browser } from "playwright-core";
 import { launch, Tab } from "./browser.js";
-import { Cluster, eventually, type Process } from "./cluster.js";
+import { Cluster, eventually, type Process, PYTHON } from "./cluster.js";
 import { useShortLease } from "./framework.js";
 
 const MARKUP = "</script><img src=x onerror=alert(1)><!--";
@@ -380,6 +380,34 @@ describe("the dashboard", () => {
     await assert.rejects(cluster.mobula("submit", "--submission-id", "nightly", "--", "sh", "-c", "exit 3", MARKUP), { code: 3 });
     await tab.page.getByRole("navigation").getByRole("link", { name: "Submissions" }).click();
     await tab.seesRow("submissions", /nightly \| .*failed \| 3 \| .*exit 3.*<img src=x/);
+  });
+
+  test("lists the job of a failed submission as failed, and links to its log", async () => {
+    const command = `"$0" -c 'import mobula; mobula.init()'; echo "no space $1"; exit 4`;
+    await assert.rejects(cluster.mobula("submit", "--submission-id", "Late", "--", "sh", "-c", command, PYTHON, MARKUP), { code: 4 });
+    const submitted = async (...flags: string[]) => {
+      const { jobs } = JSON.parse(await cluster.mobula("list", "jobs", "--json", ...flags)) as { jobs: Record<string, unknown>[] };
+      return jobs.filter((job) => job.submission_id).map((job) => `${job.submission_id} ${job.state} ${job.internal}`);
+    };
+    await eventually(
+      "all have failed",
+      async () => String(await submitted("--internal")) === "Late failed false,Late failed true,nightly failed true",
+    );
+    assert.deepEqual(await submitted(), ["Late failed false"]);
+    assert.deepEqual(await submitted("--internal", "--state", "succeeded"), []);
+    await tab.go("");
+    await tab.sees("Show Mobula's own jobs (2)");
+    await tab.seesRow("jobs", /Late \| Python \| .*failed/);
+    await follow("Problems", "Late");
+    await tab.sees(`no space ${MARKUP}`, tab.card("Log"));
+    await tab.page.getByTitle(/^job /).click();
+    await tab.sees("its submission Late has failed with exit code 4");
+  });
+
+  test("lists failures after the successes around them are forgotten, and says that their messages differ", async () => {
+    await tab.go(`tasks?job=${large}&state=failed`);
+    await tab.sees(/3 ×.*KeyError: 0\s+and other messages/s, tab.card("Failures"));
+    await tab.seesRow("tasks", /failed.*KeyError: 0$/);
   });
 
   test("drains a node, and reports a node that was killed", async () => {

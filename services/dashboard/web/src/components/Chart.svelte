@@ -5,6 +5,8 @@ export interface Line {
   values: (number | null)[];
   /** Whether it is drawn as a dashed line, beside the filled main one. */
   dashed?: boolean;
+  /** "bad" fills it with the color of errors. "second" draws a solid line beside the main one. */
+  color?: "bad" | "second";
 }
 </script>
 
@@ -28,7 +30,7 @@ interface Props {
 const HEIGHT = 96;
 const { title, times, lines, format, limit }: Props = $props();
 // This keeps its value while samples arrive, so that the plot is not created again for each sample.
-const looks = $derived(lines.map((line) => (line.dashed ? "dashed" : "filled")).join());
+const looks = $derived(lines.map((line) => (line.dashed ? "dashed" : (line.color ?? "filled"))).join());
 let element = $state<HTMLElement>();
 let width = $state(0);
 let pointed = $state<number | null>(null);
@@ -39,12 +41,20 @@ function shown(line: Line): string {
   return value === null || value === undefined ? "–" : format(value);
 }
 
+/** Returns the indexes of the values between two gaps. No line reaches them, so they are drawn as dots. */
+function isolated(self: uPlot, series: number): number[] {
+  const has = (i: number) => typeof self.data[series]?.[i] === "number";
+  return [...self.data[0].keys()].filter((i) => has(i) && !has(i - 1) && !has(i + 1));
+}
+
 $effect(() => {
   if (!element) return;
   const axis = { stroke: ink().muted, font: CANVAS_FONT, ticks: { show: false }, grid: { stroke: ink().grid, width: 1 }, gap: 3 };
   const dashed = { stroke: ink().muted, width: 1, dash: [4, 3], points: { show: false } };
-  const filled = { stroke: seriesColor(0), width: 1.5, fill: `${seriesColor(0)}22`, points: { show: false } };
-  const series = looks.split(",").map((look) => ({ ...(look === "dashed" ? dashed : filled) }));
+  const solid = (stroke: string) => ({ stroke, width: 1.5, points: { show: false, size: 4, fill: stroke, filter: isolated } });
+  const filled = (color: string) => ({ ...solid(color), fill: `${color}22` });
+  const styles: Record<string, uPlot.Series> = { dashed, filled: filled(seriesColor(0)), bad: filled(ink().bad), second: solid(seriesColor(1)) };
+  const series = looks.split(",").map((look) => ({ ...styles[look] }));
   const options: uPlot.Options = {
     width: untrack(() => width) || 200,
     height: HEIGHT,
@@ -79,7 +89,7 @@ $effect(() => plot?.setSize({ width: width || 200, height: HEIGHT }));
     <h3>{title} {#if limit}<span class="muted">· {format(limit)} in all</span>{/if}</h3>
     <p class="muted">
       {#each lines as line}
-        <span>{#if line.dashed}<span aria-hidden="true">╌&nbsp;</span>{/if}<b>{shown(line)}</b> {line.name}</span>
+        <span>{#if line.dashed}<span aria-hidden="true">╌&nbsp;</span>{:else if line.color === "second"}<span aria-hidden="true" style:color={seriesColor(1)}>━&nbsp;</span>{/if}<b>{shown(line)}</b> {line.name}</span>
       {/each}
     </p>
   </figcaption>

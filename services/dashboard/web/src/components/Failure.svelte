@@ -20,11 +20,16 @@ const printed = query("SearchLogs", () => (open && taskId && !group.fromArgument
     <b class={isConsequence(group) ? "muted" : "bad"}>{count(group.count)} ×</b>
     <b title={group.function}>{shortName(group.function)}</b>
     {group.fromArgument ? "did not run, because an argument had failed" : headline(group)}
+    {#if group.otherMessages}<span class="warn">and other messages</span>{/if}
     {#if group.location && !group.fromArgument}<code class="muted" title={group.location}>{shortSite(group.location)}</code>{/if}
   </summary>
   {#if open}
     <div class="stack tight">
       {#if group.error}<ErrorDetail error={group.error} />{/if}
+      {#if group.otherMessages}
+        <h3>Some of the other messages</h3>
+        <pre>{group.otherMessages.join("\n")}</pre>
+      {/if}
       {#if printed.data?.lines?.length}
         <h3>Last lines</h3>
         <pre>{printed.data.lines.map(plainText).join("\n")}</pre>

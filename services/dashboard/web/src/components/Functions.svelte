@@ -10,7 +10,8 @@ import Table from "./Table.svelte";
 type State = "waiting" | "queued" | "running" | "finished" | "failed";
 
 const { job, colorOf }: { job: JobProgressJson; colorOf: (name: string) => string } = $props();
-const tasks = (row: Row, state = "") => href("tasks", { job: hex(job.jobId), function: row.function, state });
+// "(other)" stands for the functions beyond a node's limit, and no task has that name.
+const tasks = (row: Row, state = "") => href("tasks", { job: hex(job.jobId), function: row.function === "(other)" ? "" : row.function, state });
 const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
 </script>
 

@@ -6,7 +6,7 @@ import { query, useSource } from "../lib/query.svelte";
 import Select from "./Select.svelte";
 
 const source = useSource();
-const jobs = query("ListJobs", () => ({ limit: 100 }), { every: 10 });
+const jobs = query("ListJobs", () => ({ limit: 100, hideInternal: true }), { every: 10 });
 const options = $derived((jobs.data?.jobs ?? []).map((job) => [hex(job.record?.jobId), `${jobName(job)} ${short(hex(job.record?.jobId))}`] as const));
 </script>
 

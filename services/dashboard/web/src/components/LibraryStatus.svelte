@@ -1,16 +1,6 @@
-<!-- The status document of a Serve controller, a Tune experiment, a Train run or a Data execution. -->
+<!-- The status document of a Tune experiment, a Train run or a Data execution. -->
 <script lang="ts" module>
 type Values = Record<string, unknown>;
-
-interface Deployment {
-  application?: string;
-  route?: string;
-  name?: string;
-  status?: string;
-  message?: string;
-  target_replicas?: number;
-  replicas?: Record<string, number>;
-}
 
 interface Trial {
   id?: string;
@@ -29,7 +19,6 @@ interface Document {
   omitted?: number;
   path?: string;
   error?: string;
-  deployments?: Deployment[];
   metric?: string;
   mode?: string;
   counts?: Record<string, number>;
@@ -42,7 +31,7 @@ interface Document {
   operators?: { name?: string; rows?: number; bytes?: number; blocks?: number; running?: number }[];
 }
 
-const TITLES: Record<string, string> = { serve: "Serve", tune: "Tune", train: "Train", data: "Data" };
+const TITLES: Record<string, string> = { tune: "Tune", train: "Train", data: "Data" };
 const MOST_COLUMNS = 5;
 </script>
 
@@ -88,7 +77,7 @@ const trials = $derived(
 
 {#snippet stateOf(row: { status?: string })}<Status of={row.status} />{/snippet}
 
-<Card title={status.library === "serve" ? "Serve" : `${library}: ${doc.name ?? status.key}`} command={["list", "libraries", "--job", hex(status.jobId), "--json"]}>
+<Card title={`${library}: ${doc.name ?? status.key}`} command={["list", "libraries", "--job", hex(status.jobId), "--json"]}>
   {#snippet tools()}<Status of={doc.state === "RUNNING" && !status.live ? "ended" : String(doc.state ?? "")} />{/snippet}
   <Facts>
     <Fact label="Job"><Id kind="job" id={status.jobId} /></Fact>
@@ -104,21 +93,6 @@ const trials = $derived(
     <Fact label="Checkpoint" text={doc.checkpoint} />
   </Facts>
   {#if doc.error}<pre class="bad">{doc.error}</pre>{/if}
-  {#if doc.deployments}
-    <Table
-      name="deployments"
-      rows={doc.deployments}
-      columns={[
-        { name: "Application", value: (row) => row.application },
-        { name: "Route", value: (row) => row.route },
-        { name: "Deployment", value: (row) => row.name },
-        { name: "State", value: (row) => row.status, cell: stateOf },
-        { name: "Replicas", value: (row) => tally(row.replicas).join(", ") || "none" },
-        { name: "Target", value: (row) => row.target_replicas, format: count },
-        { name: "Message", value: (row) => row.message, wide: true },
-      ]}
-    />
-  {/if}
   {#if trials}
     <Table
       name="trials"

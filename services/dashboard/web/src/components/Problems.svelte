@@ -23,7 +23,7 @@ let all = $state(false);
 <style>
   li {
     display: grid;
-    grid-template-columns: 140px minmax(0, 1fr) auto;
+    grid-template-columns: 156px minmax(0, 1fr) auto;
     gap: 12px;
   }
   .symbol {

@@ -4,7 +4,7 @@ const LOOKS: [tone: string, symbol: string, states: string[]][] = [
   ["good", "✓", ["finished", "ready", "created", "healthy", "terminated", "reachable"]],
   ["good", "●", ["alive"]],
   ["busy", "●", ["running", "busy", "leader"]],
-  ["bad", "✕", ["failed", "dead", "error", "errored", "unhealthy", "deploy failed", "unreachable", "infeasible"]],
+  ["bad", "✕", ["failed", "failing", "dead", "error", "errored", "unhealthy", "deploy failed", "unreachable", "infeasible"]],
   ["warn", "◐", ["waiting", "queued", "blocked", "pending", "restarting", "draining", "starting", "building", "deploying", "updating"]],
   ["warn", "▲", ["silent", "warning", "incomplete"]],
 ];

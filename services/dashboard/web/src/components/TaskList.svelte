@@ -21,7 +21,15 @@ const list = poll(
 );
 const ids = $derived({ job: hex(filter.jobId), actor: hex(filter.actorId), worker: hex(filter.workerId), parent: hex(filter.parentTaskId) });
 const command = $derived(["list", "tasks", "--newest", ...flags({ ...ids, state: words(filter.state), function: filter.function })]);
-const note = source.live ? "Each node remembers its last 10,000 finished tasks." : "A record keeps only the newest tasks and failures.";
+const note = source.live
+  ? "Each node remembers its last 10,000 finished tasks, and older failures."
+  : "A record keeps only the newest tasks and failures.";
+
+/** Returns the time from the submission to the start of the last attempt. It is not known for a task that has failed without a start time. */
+function waitTime(task: TaskInfoJson): number | undefined {
+  const until = task.state === "TASK_STATE_WAITING" || task.state === "TASK_STATE_QUEUED" ? source.now() : num(task.begunUnixNs);
+  return until ? until - num(task.submittedUnixNs) : undefined;
+}
 
 function runTime(task: TaskInfoJson): number | undefined {
   return task.begunUnixNs ? (num(task.endedUnixNs) || source.now()) - num(task.begunUnixNs) : undefined;
@@ -50,6 +58,7 @@ function runTime(task: TaskInfoJson): number | undefined {
           { name: "Function", value: (task) => shortName(task.name || task.function) },
           { name: "State", value: (task) => task.state, cell: status },
           { name: "Submitted", value: (task) => num(task.submittedUnixNs), format: time },
+          { name: "Wait time", value: waitTime, format: duration },
           { name: "Run time", value: runTime, format: duration },
           { name: "Attempt", value: (task) => task.attempt, format: String },
           { name: "Worker", cell: worker },

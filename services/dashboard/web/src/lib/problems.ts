@@ -1,10 +1,13 @@
 // The problems of a cluster or a job, as sentences. A sentence is a list of texts and links, so that no name is ever parsed as markup.
 
 import type { FailureGroupJson, GetProgressResponseJson, GetWaitingResponseJson } from "../gen/mobula/v1/activity_pb";
+import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
 import type { EventInfoJson, JobInfoJson, NodeInfoJson } from "../gen/mobula/v1/state_pb";
-import { count, duration, num, plural, resources, shortName, shortSite, shortText, words } from "./format";
+import { count, duration, num, percent, plural, resources, shortName, shortSite, shortText, words } from "./format";
 import { hex, short } from "./ids";
 import { href } from "./router.svelte";
+import { errorShare, fullName, isFailing, pageOfDeployment, serveDocument } from "./serve";
+import { pageOfSubmission, reasonOf, type Submission } from "./submissions";
 
 export type Phrase = string | { text: string; href: string };
 
@@ -25,6 +28,8 @@ export interface Evidence {
   jobs?: JobInfoJson[] | undefined;
   nodes?: NodeInfoJson[] | undefined;
   events?: EventInfoJson[] | undefined;
+  libraries?: LibraryStatusJson[] | undefined;
+  submissions?: Submission[] | undefined;
 }
 
 /** Heartbeats are a second apart or less, so a node that has missed three is in trouble. */
@@ -123,8 +128,32 @@ function* lostNodes(evidence: Evidence): Generator<Problem> {
   }
 }
 
+function* deployments(evidence: Evidence): Generator<Problem> {
+  for (const status of evidence.libraries ?? []) {
+    if (status.library !== "serve" || !status.live) continue;
+    for (const row of serveDocument(status).deployments) {
+      const link = { text: fullName(row), href: pageOfDeployment(row) };
+      if (isFailing(row)) {
+        const counts = `${count(row.last_minute?.errors)} of ${count(row.last_minute?.requests)}`;
+        const sentence = [`${percent(errorShare(row) ?? 0)} of the requests to `, link, ` failed in the last minute (${counts}).`];
+        yield { severity: "bad", title: "Failing requests", unixNs: 0, sentence };
+      }
+      if (row.status === "UNHEALTHY" || row.status === "DEPLOY_FAILED") {
+        const why = period(String(row.message ?? "").split("\n")[0]);
+        yield { severity: "bad", title: "Deployment", unixNs: 0, sentence: [link, ` is not healthy. ${why}`] };
+      }
+    }
+  }
+}
+
 function* failures(evidence: Evidence): Generator<Problem> {
-  for (const { record } of evidence.jobs ?? []) {
+  const submissions = evidence.submissions?.filter((row) => row.status === "FAILED" && (row.end_time ?? 0) * 1e6 > evidence.since) ?? [];
+  for (const { submission_id: id, end_time, message } of submissions) {
+    const sentence = [{ text: id, href: pageOfSubmission(id) }, `: ${period(reasonOf(message))}`];
+    yield { severity: "bad", title: "Failed submission", unixNs: (end_time ?? 0) * 1e6, sentence };
+  }
+  for (const { record, submissionId, internal } of evidence.jobs ?? []) {
+    if (internal || submissions.some((row) => row.submission_id === submissionId)) continue;
     if (record?.status !== "JOB_STATUS_FAILED" || num(record.endedUnixNs) <= evidence.since) continue;
     const sentence = [job(evidence, record.jobId), ` failed: ${period(record.cause?.message || words(record.cause?.kind))}`];
     yield { severity: "bad", title: "Failed job", unixNs: num(record.endedUnixNs), sentence };
@@ -134,7 +163,8 @@ function* failures(evidence: Evidence): Generator<Problem> {
       if (isConsequence(group) || num(group.lastUnixNs) <= evidence.since) continue;
       const place = group.location ? ` at ${shortSite(group.location)}` : "";
       const what = [`${plural(group.count, "task")} of `, task(group.error?.taskId, group.function)];
-      const sentence = [...what, " in ", job(evidence, jobId), ` failed${place} with ${period(headline(group))}`];
+      const varied = group.otherMessages ? "different messages, such as " : "";
+      const sentence = [...what, " in ", job(evidence, jobId), ` failed${place} with ${varied}${period(headline(group))}`];
       yield { severity: "bad", title: "Failed tasks", unixNs: num(group.lastUnixNs), sentence };
     }
     // Consequences come last. So if one of them is listed, the groups that were left out are consequences too.
@@ -175,5 +205,7 @@ function* nodeEvents(evidence: Evidence): Generator<Problem> {
 /** Lists the problems: first the work that is stuck now, then what has gone wrong, and last the warnings. */
 export function findProblems(evidence: Evidence): Problem[] {
   const past = [...failures(evidence), ...nodeEvents(evidence)].sort((a, b) => b.unixNs - a.unixNs);
-  return [...stuck(evidence), ...lostNodes(evidence), ...past].sort((a, b) => Number(a.severity === "warn") - Number(b.severity === "warn"));
+  return [...stuck(evidence), ...lostNodes(evidence), ...deployments(evidence), ...past].sort(
+    (a, b) => Number(a.severity === "warn") - Number(b.severity === "warn"),
+  );
 }

@@ -6,7 +6,7 @@ import Card from "../components/Card.svelte";
 import Events from "../components/Events.svelte";
 import Fact from "../components/Fact.svelte";
 import Facts from "../components/Facts.svelte";
-import Failure from "../components/Failure.svelte";
+import Failures from "../components/Failures.svelte";
 import Functions from "../components/Functions.svelte";
 import Graph from "../components/Graph.svelte";
 import Heading from "../components/Heading.svelte";
@@ -17,11 +17,12 @@ import Notice from "../components/Notice.svelte";
 import Problems from "../components/Problems.svelte";
 import TaskStream from "../components/TaskStream.svelte";
 import Waiting from "../components/Waiting.svelte";
-import { count, duration, figure, language, num, plural, shortText, time } from "../lib/format";
+import { count, duration, figure, language, num, shortText, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
-import { findProblems, isConsequence, jobName } from "../lib/problems";
+import { findProblems, jobName } from "../lib/problems";
 import { query, useSource } from "../lib/query.svelte";
 import { href } from "../lib/router.svelte";
+import { pageOfSubmission } from "../lib/submissions";
 import { seriesColor } from "../lib/theme.svelte";
 import { CLUSTER } from "../source/methods";
 
@@ -45,7 +46,6 @@ const command = $derived(["summary", id]);
 const problems = $derived(
   findProblems({ now, since: 0, waiting: waiting.data, progress: progress.data, jobs: info && [info], events: events.data?.events }),
 );
-const failures = $derived((job?.failures ?? []).toSorted((a, b) => Number(isConsequence(a)) - Number(isConsequence(b))));
 const order = $derived(new Map(job?.functions?.map((row, index) => [row.function ?? "", index])));
 const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 </script>
@@ -72,6 +72,9 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 {:else}
   <Facts>
     <Fact label="Id"><code>{id}</code></Fact>
+    {#if info?.submissionId}
+      <Fact label="Submission">{#if source.live}<a href={pageOfSubmission(info.submissionId)}>{info.submissionId}</a>{:else}{info.submissionId}{/if}</Fact>
+    {/if}
     <Fact label="Started" text={time(record?.startedUnixNs)} />
     <Fact label="Duration" text={record && duration((num(record.endedUnixNs) || now) - num(record.startedUnixNs))} />
     <Fact label="Finished tasks" text={job && `${count(job.total?.finished)} of ${count(job.total?.submitted)}`} />
@@ -91,16 +94,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 
   <TaskStream {jobId} {colorOf} />
 
-  {#if failures.length}
-    <Card title="Failures" note="Grouped by error and line" {command}>
-      <div class="divided">
-        {#each failures as group, index (`${group.function} ${group.errorType} ${group.location} ${group.error?.taskId}`)}
-          <Failure {group} first={index === 0 && !isConsequence(group)} />
-        {/each}
-      </div>
-      {#if num(job?.failuresOmitted)}<p class="muted">These groups leave out {plural(job?.failuresOmitted, "failed task")}.</p>{/if}
-    </Card>
-  {/if}
+  {#if job}<Failures {job} />{/if}
 
   {#if record?.status === "JOB_STATUS_RUNNING" || waiting.data?.groups?.length}
     <Card title="Waiting" note="Grouped by reason" {command}>
@@ -118,7 +112,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
     </Card>
   {/if}
 
-  <Log search={{ jobId }} empty="No worker has printed a line. The driver prints to its own terminal." />
+  <Log search={{ jobId }} empty="No worker has printed a line. The driver prints to {info?.submissionId ? 'the log of its submission' : 'its own terminal'}." />
 
   <Card title="Events" command={["list", "events", "--job", id]}>
     <Answer of={events}>{#snippet children(list)}<Events {list} />{/snippet}</Answer>

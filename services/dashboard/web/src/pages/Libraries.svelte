@@ -5,6 +5,7 @@ import Heading from "../components/Heading.svelte";
 import JobFilter from "../components/JobFilter.svelte";
 import LibraryStatus from "../components/LibraryStatus.svelte";
 import Select from "../components/Select.svelte";
+import Serve from "../components/Serve.svelte";
 import { idFields } from "../lib/ids";
 import { query } from "../lib/query.svelte";
 import { route } from "../lib/router.svelte";
@@ -31,7 +32,7 @@ const shown = $derived(
 <Answer of={libraries}>
   {#snippet children({ statuses = [] })}
     {#each shown as { status }}
-      <LibraryStatus {status} />
+      {#if status.library === "serve"}<Serve {status} />{:else}<LibraryStatus {status} />{/if}
     {:else}
       <Card title="Nothing to show"><p class="muted">Serve applications, Tune trials, Train runs and Data operators appear here when a job uses them.</p></Card>
     {/each}

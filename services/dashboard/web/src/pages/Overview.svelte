@@ -12,24 +12,32 @@ import Table from "../components/Table.svelte";
 import UsageCharts from "../components/UsageCharts.svelte";
 import type { JobInfoJson } from "../gen/mobula/v1/state_pb";
 import { count, duration, language, num, plural, time } from "../lib/format";
+import { hex } from "../lib/ids";
 import { findProblems, jobName } from "../lib/problems";
 import { query, useSource } from "../lib/query.svelte";
-import { href, route } from "../lib/router.svelte";
+import { href, route, withFilters } from "../lib/router.svelte";
+import { pageOfSubmission, submissionsQuery } from "../lib/submissions";
 import { seriesColor } from "../lib/theme.svelte";
 import { usageQuery } from "../lib/usage";
 import { CLUSTER } from "../source/methods";
+import { login } from "../source/session.svelte";
 
 const HOUR_NS = 3600e9;
 
 const source = useSource();
 const progress = query("GetProgress", () => CLUSTER);
 const waiting = query("GetWaiting", () => CLUSTER);
-const recent = query("ListJobs", () => ({ limit: 100 }), { every: 2 });
+const hideInternal = $derived(!route.param("internal"));
+const recent = query("ListJobs", () => ({ limit: 100, hideInternal }), { every: 2 });
 // A service that has run for weeks may be older than all the recent jobs.
-const running = query("ListJobs", () => (num(recent.data?.total) > 100 ? { status: "JOB_STATUS_RUNNING" as const } : undefined), { every: 5 });
+const running = query("ListJobs", () => (num(recent.data?.total) > 100 ? { status: "JOB_STATUS_RUNNING" as const, hideInternal } : undefined), {
+  every: 5,
+});
 const nodes = query("ListNodes", () => ({}), { every: 2 });
 const troubles = query("ListEvents", () => ({ ...CLUSTER, problemsOnly: true, limit: 200 }), { every: 3 });
 const events = query("ListEvents", () => ({ ...CLUSTER, limit: 50 }), { every: 3 });
+const libraries = query("ListLibraries", () => ({}), { every: 5 });
+const submissions = submissionsQuery(10, () => login.current.state === "in" && Boolean(login.current.session.submissions));
 const usage = usageQuery(() => ({ byMinute: route.param("span") === "day" }));
 
 const now = $derived(num(waiting.data?.unixNs) || source.now());
@@ -50,14 +58,17 @@ const problems = $derived(
     jobs,
     nodes: nodes.data?.nodes,
     events: troubles.data?.events,
+    libraries: libraries.data?.statuses,
+    submissions: submissions.data,
   }),
 );
-const checks = [progress, waiting, recent, nodes, troubles];
+const checks = [progress, waiting, recent, nodes, troubles, libraries, submissions];
 const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !== "NODE_STATUS_DEAD").length);
 </script>
 
 {#snippet name(job: JobInfoJson)}<Id kind="job" id={job.record?.jobId} label={jobName(job)} />{/snippet}
 {#snippet id(job: JobInfoJson)}<Id kind="job" id={job.record?.jobId} />{/snippet}
+{#snippet submission({ submissionId }: JobInfoJson)}{#if submissionId}<a href={pageOfSubmission(submissionId)}>{submissionId}</a>{/if}{/snippet}
 {#snippet status(job: JobInfoJson)}<JobStatus of={job.record} />{/snippet}
 {#snippet bar(job: JobInfoJson)}
   {const total = $derived(totalOf(job))}
@@ -65,7 +76,9 @@ const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !
 {/snippet}
 {#snippet failed(job: JobInfoJson)}
   {const total = $derived(totalOf(job))}
-  {#if total}<span class={total.failed ? "bad" : "muted"}>{count(total.failed)}</span>{/if}
+  {#if total?.failed}
+    <a class="bad" href={href("tasks", { job: hex(job.record?.jobId), state: "failed" })}>{count(total.failed)}</a>
+  {:else if total}<span class="muted">0</span>{/if}
 {/snippet}
 
 <Heading title="Overview">
@@ -88,7 +101,14 @@ const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !
   </Answer>
 </Card>
 
-<Card title="Jobs" command={["list", "jobs"]}>
+<Card title="Jobs" command={["list", "jobs", !hideInternal && "--internal"]}>
+  {#snippet tools()}
+    {#if !hideInternal}
+      <a href={withFilters({ internal: "" })}>Hide Mobula's own jobs</a>
+    {:else if recent.data?.hidden}
+      <a href={withFilters({ internal: "shown" })}>Show Mobula's own jobs ({count(recent.data.hidden)})</a>
+    {/if}
+  {/snippet}
   <Answer of={recent}>
     {#snippet children({ total })}
       <Table
@@ -101,6 +121,7 @@ const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !
         columns={[
           { name: "Program", value: jobName, cell: name },
           { name: "Job", cell: id },
+          { name: "Submission", value: (job) => job.submissionId, cell: submission, hidden: !jobs.some((job) => job.submissionId) },
           { name: "Language", value: (job) => language(job.record?.language) },
           { name: "State", value: (job) => job.record?.status, cell: status },
           { name: "Progress", cell: bar, wide: true },

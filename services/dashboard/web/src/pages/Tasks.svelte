@@ -1,4 +1,5 @@
 <script lang="ts">
+import Failures from "../components/Failures.svelte";
 import Heading from "../components/Heading.svelte";
 import IdFilters from "../components/IdFilters.svelte";
 import JobFilter from "../components/JobFilter.svelte";
@@ -7,7 +8,9 @@ import Select from "../components/Select.svelte";
 import TaskList from "../components/TaskList.svelte";
 import type { TaskStateJson } from "../gen/mobula/v1/state_pb";
 import { idFields } from "../lib/ids";
+import { query } from "../lib/query.svelte";
 import { route } from "../lib/router.svelte";
+import { CLUSTER } from "../source/methods";
 
 const STATES = ["waiting", "queued", "running", "blocked", "finished", "failed"];
 
@@ -16,6 +19,12 @@ const filter = $derived({
   ...(route.param("state") && { state: `TASK_STATE_${route.param("state").toUpperCase()}` as TaskStateJson }),
   function: route.param("function"),
 });
+// The groups count all failed tasks, including those that the list lacks.
+const progress = query(
+  "GetProgress",
+  () => (filter.jobId && !filter.parentTaskId && route.param("state") === "failed" ? { ...CLUSTER, jobId: filter.jobId } : undefined),
+  { every: 5 },
+);
 </script>
 
 <Heading title="Tasks">
@@ -24,4 +33,5 @@ const filter = $derived({
   <JobFilter />
   <IdFilters params={["parent"]} />
 </Heading>
+{#each progress.data?.jobs ?? [] as job}<Failures {job} only={filter.function} folded />{/each}
 <TaskList title="Newest tasks" {filter} first={50} />

@@ -1,0 +1,24 @@
+// The charts of Serve need some ten seconds of traffic.
+
+import { test } from "node:test";
+
+import { launch, Tab } from "./browser.js";
+import { Cluster } from "./cluster.js";
+
+test("a deployment whose requests fail is a problem that leads to its charts, replicas and logs", async (t) => {
+  const [browser, cluster] = [await launch(), new Cluster()];
+  t.after(() => Promise.all([browser.close(), cluster.close()]));
+  await cluster.ready();
+  await cluster.run("serving.py");
+  const tab = await Tab.open(browser, await cluster.link());
+  await tab.sees(/\d+% of the requests to default\/Ranker failed in the last minute/, tab.card("Problems"));
+  await tab.sees("Show Mobula's own jobs (1)");
+  await tab.card("Problems").getByRole("link", { name: "default/Ranker" }).click();
+  await tab.seesRow("deployments", /Ranker \| .*failing \| 1 of 1 \| \d+ \| \d+%/);
+  for (const name of ["Requests per second", "Errors", "Latency", "Queue length"]) {
+    await tab.page.getByRole("figure", { name }).locator("canvas").waitFor();
+  }
+  await tab.card("default/Ranker").getByRole("link", { name: "Log" }).click();
+  await tab.sees("the ranker is loaded", tab.card("Log"));
+  await tab.close();
+});
