@@ -129,6 +129,7 @@ nav:
       - sharing.md
       - remote-drivers.md
       - services.md
+      - debugging.md
       - dashboard.md
       - tracing.md
   - Deploy:

@@ -46,14 +46,19 @@ func servedByPython(name, short string) *cobra.Command {
 		Short:              short,
 		DisableFlagParsing: true,
 		RunE: func(_ *cobra.Command, args []string) error {
-			python, err := exec.LookPath(cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"))
-			if err != nil {
-				return fmt.Errorf("%w: set MOBULA_PYTHON to a Python that has the mobula package", err)
-			}
-			err = syscall.Exec(python, append([]string{python, "-m", "mobula.ray", "--libraries=mobula", "-m", "mobula.serve", name}, args...), os.Environ())
-			return fmt.Errorf("run %s: %w", python, err)
+			return execPython(append([]string{"-m", "mobula.ray", "--libraries=mobula", "-m", "mobula.serve", name}, args...))
 		},
 	}
+}
+
+// execPython replaces this process with the Python interpreter. It returns only if that fails.
+func execPython(args []string) error {
+	python, err := exec.LookPath(cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"))
+	if err != nil {
+		return fmt.Errorf("%w: set MOBULA_PYTHON to a Python that has the mobula package", err)
+	}
+	err = syscall.Exec(python, append([]string{python}, args...), os.Environ())
+	return fmt.Errorf("run %s: %w", python, err)
 }
 
 // newServeProxy returns the hidden command with which mobula.serve starts its proxy.

@@ -41,6 +41,10 @@ conda-program = tools/cached.sh $(1) '' \
 .bin/minio.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,minio,minio-server); fi
 
+# Delve refuses programs of a later Go version than its own.
+.bin/dlv.built:
+	@$(call conda-program,dlv,delve=1.26)
+
 # Helm takes minutes to compile, so it is built only on a machine that has neither Helm nor micromamba.
 .bin/helm.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,helm,kubernetes-helm); \

@@ -29,7 +29,8 @@ type TaskInfo struct {
 func Task(ctx context.Context) (info TaskInfo, ok bool) {
 	rt, t := core.From(ctx)
 	if t == nil {
-		return TaskInfo{}, false
+		info, ok = ctx.Value(replayedKey{}).(TaskInfo)
+		return info, ok
 	}
 	w := rt.Session.Welcome()
 	info = TaskInfo{

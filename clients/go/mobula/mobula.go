@@ -307,6 +307,7 @@ func hello(c *initConfig) *mobulav1.Hello {
 		Program: os.Args[0], Namespace: c.namespace, Functions: core.Signed(), WorkingDir: wd, WantsLogs: !c.quiet,
 		WorkerEnv: maps.Clone(c.workerEnv),
 	}
+	passSaveDirectory(h.WorkerEnv, c.relay == nil)
 	if c.relay != nil {
 		return h // A collector that this machine can reach may be unknown to the nodes, and its credentials stay here.
 	}

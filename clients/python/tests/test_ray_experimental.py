@@ -1,4 +1,4 @@
-"""What of ``ray.experimental`` and of Ray's debugger programs meet: the key-value table, progress bars, the refusals."""
+"""What of ``ray.experimental`` programs meet: the key-value table, progress bars, the refusals."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import pytest
 import mobula
 from mobula.ray.experimental import internal_kv as kv
 from mobula.ray.experimental import tqdm_ray
-from mobula.ray.util import pdb, rpdb
 
 
 def test_put_says_whether_the_key_was_there(node: None) -> None:
@@ -84,9 +83,3 @@ def test_objects_say_where_they_lie(node: None) -> None:
     mobula.cancel(pending, force=True)
     assert found[large]["node_ids"] == [mobula.get_runtime_context().get_node_id()] and found[large]["object_size"] >= 1_000_000
     assert found[small]["node_ids"] == [] and found[pending]["object_size"] is None
-
-
-@pytest.mark.parametrize("debugger", [pdb, rpdb])
-def test_debugger_says_what_to_do_instead(debugger: object) -> None:
-    with pytest.raises(NotImplementedError, match="Attach a debugger"):
-        debugger.set_trace()  # type: ignore[attr-defined]

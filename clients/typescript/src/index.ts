@@ -21,6 +21,8 @@ export type { Cluster, InitOptions } from "./program.js";
 export { cancel, drain, get, getActor, init, kill, put, shutdown, wait } from "./program.js";
 export type { Project } from "./project.js";
 export { Ref } from "./refs.js";
+export type { ReplayOptions } from "./replay/replay.js";
+export { replay } from "./replay/replay.js";
 export type { Patience, WaitOptions } from "./session.js";
 export type { ActorInfo, ClusterResources, ListOptions, NodeInfo, TaskInfo } from "./state.js";
 export { clusterResources, listActors, listNodes, listTasks } from "./state.js";

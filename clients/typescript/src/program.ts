@@ -15,6 +15,7 @@ import { jobPriority, noPriorities } from "./priority.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
 import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "./refs.js";
 import { joinRelay, reachCluster } from "./relay.js";
+import { saveVariables } from "./replay/task-file.js";
 import { countdown, RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
 import { reportToSubmission, submissionVariables } from "./submission.js";
 import { enterLoad, isWorker, loading, running } from "./task.js";
@@ -173,7 +174,7 @@ async function openSession(attempt: Attempt, { namespace = "", workerEnv = {}, l
     priority,
     workingDir: directory,
     workerArgs: relay ? remoteWorkerArgs(directory) : workerArgs(files?.directory),
-    workerEnv: { ...(relay ? {} : environment(owned)), ...submissionVariables(), ...workerEnv, ...projectEnv },
+    workerEnv: { ...(relay ? {} : environment(owned)), ...submissionVariables(), ...saveVariables(!relay), ...workerEnv, ...projectEnv },
     functions: names(directory).map((name) => ({ name })),
     ownsNode: owned,
     ...(owned ? {} : attempt.hello),

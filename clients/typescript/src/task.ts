@@ -45,6 +45,7 @@ export interface Loading {
 // Tasks and modules share the storage, because each AsyncLocalStorage adds to the cost of every promise.
 const storage = new AsyncLocalStorage<Running | Loading | undefined>();
 let serves = false;
+let replays = false; // this process runs tasks, but is not a worker
 let awaited: Loading | undefined;
 
 /** Returns the task out of which this is called; undefined elsewhere. */
@@ -71,7 +72,12 @@ export async function awaitLoad(load: Loading, wait: () => Promise<void>): Promi
 
 /** Reports whether this process is a worker that has begun to run the user's code. */
 export function isWorker(): boolean {
-  return serves;
+  return serves && !replays;
+}
+
+/** Records that this process replays a task, which does not make it a worker. */
+export function noteReplay(): void {
+  replays ||= !serves;
 }
 
 /** Attributes the rest of the current synchronous code, and all that it starts, to a module. */

@@ -15,7 +15,6 @@ func refusals() []*cobra.Command {
 		advice string
 	}{
 		{[]string{"up", "down", "attach", "exec", "submit", "rsync-up", "rsync-down", "get-head-ip", "get-worker-ips", "monitor", "dashboard"}, launcher},
-		{[]string{"debug"}, `Mobula has no remote debugger. "mobula stack --address auto" shows what workers are doing`},
 		{[]string{"drain-node"}, `Use "mobula drain --address auto"`},
 		{[]string{"memory"}, `Use "mobula memory --address auto"`},
 		{[]string{"stack"}, `Use "mobula stack --address auto"`},

@@ -51,7 +51,7 @@ type ignoredFlag struct {
 func ignoredFlags() []ignoredFlag {
 	flags := []ignoredFlag{
 		{name: "disable-usage-stats", isSwitch: true}, {name: "no-monitor", isSwitch: true}, {name: "no-redirect-output", isSwitch: true},
-		{name: "ray-debugger-external", isSwitch: true, why: "Mobula has no remote debugger"},
+		{name: "ray-debugger-external", isSwitch: true},
 		{name: "enable-resource-isolation", isSwitch: true, why: "Mobula creates no cgroups"},
 	}
 	add := func(why string, names ...string) {

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from mobula import stubs as stubs
     from mobula import util as util
     from mobula._calls.typed import RemoteFunction
+    from mobula._debug.replay import replay
 else:
     from mobula._calls.function import RemoteFunction
 
@@ -79,6 +80,7 @@ __all__ = [
     "nodes",
     "put",
     "remote",
+    "replay",
     "shutdown",
     "stubs",
     "timeline",
@@ -96,4 +98,8 @@ def __getattr__(name: str) -> Any:
         import importlib
 
         return importlib.import_module(f"mobula.{name}")
+    if name == "replay":
+        from mobula._debug.replay import replay
+
+        return replay
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

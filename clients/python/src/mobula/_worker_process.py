@@ -97,6 +97,24 @@ def _trace(s: Session, worker_id: bytes) -> None:
         atexit.register(tracer.close)
 
 
+def _breakpoint(*, header: str | None = None) -> None:
+    """Handles ``breakpoint()``."""
+    from mobula._debug import hooks
+
+    if os.environ.get("PYTHONBREAKPOINT") != "0":  # a task may have set it
+        hooks.break_at(sys._getframe(1), header)
+
+
+def _set_up_debugging() -> None:
+    """Installs the hook for ``breakpoint()``, and the hooks for failed tasks if the environment variables request them."""
+    if not os.environ.get("PYTHONBREAKPOINT") and sys.breakpointhook is sys.__breakpointhook__:
+        sys.breakpointhook = _breakpoint
+    if "MOBULA_SAVE_FAILED_TASKS" in os.environ or "RAY_DEBUG_POST_MORTEM" in os.environ:
+        from mobula._debug import hooks
+
+        hooks.install()
+
+
 def main(role: takeover.Role) -> NoReturn:
     """Runs the worker for a role: opens the session, runs tasks until the node sends Exit, and exits the process."""
     from mobula._gen import session_pb2
@@ -138,6 +156,7 @@ def main(role: takeover.Role) -> NoReturn:
     process.info.update({"address": address, "gcs_address": address, "node_id": s.node_id.hex(), "namespace": s.namespace})
     _handle_signals(worker)
     stacks.serve(worker)
+    _set_up_debugging()
     if any(name.startswith("OTEL_") or name == "MOBULA_TRACING_HOOK" for name in os.environ):
         _trace(s, role.worker)
     children.call_before(stdio.install(worker.source))

@@ -25,6 +25,9 @@ NOT_REMOTE = {
     "It expects the watchdog to name a stopped node. A remote driver has no watchdog, because its relay reports a silent node.": [
         "test_interactive_programs.py::test_a_node_that_is_stopped_is_named_and_the_wait_goes_on",
     ],
+    "It expects a relative directory to be below the driver's, which a remote driver's workers do not have.": [
+        "test_replay.py::test_pdb_stops_inside_the_function_and_at_its_exception",
+    ],
     "It counts the modules that are imported, and sitecustomize.py imports more.": ["test_api_lifecycle.py::test_import_is_light"],
-    "They connect through the gateway by themselves.": ["test_remote_driver.py"],
+    "They connect through the gateway by themselves.": ["test_breakpoints.py", "test_remote_driver.py"],
 }  # fmt: skip

@@ -86,7 +86,8 @@ export class Contracts {
   }
 }
 
-function converterOf(text: string, id: string): (args: unknown[]) => void {
+/** Returns a function that converts arguments, in place, to the types that a schema declares for a function. */
+export function converterOf(text: string, id: string): (args: unknown[]) => void {
   const { functions = [], actors = [], definitions, marksNull = false } = JSON.parse(text || "{}") as Partial<Schema>;
   const callables = [...functions, ...actors.flatMap((actor) => [...actor.constructors, ...(actor.methods ?? [])])];
   const parameters = callables.find((callable) => callable.id === id)?.parameters ?? [];

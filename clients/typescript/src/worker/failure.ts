@@ -14,7 +14,7 @@ const HERE = `${PACKAGE_DIRECTORY}/worker/`;
 const HERE_AS_URL = pathToFileURL(HERE).href;
 
 /** Encodes what a task has thrown. `ran` says whether code of the user had begun. */
-export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }: Execute, ran: boolean): Uint8Array {
+export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }: Execute, ran: boolean, hint = ""): Uint8Array {
   const refusal = thrown instanceof MobulaError && !(thrown instanceof TaskError) && !ran;
   const error = create(ErrorValueSchema, {
     kind: refusal ? ErrorKind[thrown.code as keyof typeof ErrorKind] : ErrorKind.TASK_FAILED,
@@ -25,7 +25,7 @@ export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }
     attempt,
     pid: process.pid,
     stack: clip(thrown instanceof Error && !refusal ? stackOf(thrown) : ""),
-    hint: refusal ? thrown.hint : "",
+    hint: refusal ? thrown.hint : hint,
     chain: refusal ? [] : links(thrown),
   });
   return toBinary(ValueSchema, create(ValueSchema, { format: ValueFormat.ERROR, meta: toBinary(ErrorValueSchema, error) }));
@@ -78,7 +78,7 @@ function typeName(thrown: unknown): string {
 }
 
 /** Puts what was thrown into words. It may be anything, even something that throws when it is read. */
-function describe(thrown: unknown): string {
+export function describe(thrown: unknown): string {
   try {
     return thrown instanceof Error ? `${typeName(thrown)}: ${thrown.message}` : `${typeof thrown} was thrown: ${String(thrown)}`;
   } catch {

@@ -1,15 +1,17 @@
 import { type AnyFunction, found } from "../calls.js";
 import { CONNECT } from "../connect.js";
-import { fitDescribed } from "../declared.js";
 import type { Entry } from "../entry.js";
 import { MobulaError } from "../errors.js";
 import { FrameKind } from "../gen/mobula/v1/session_pb.js";
 import { TemplateKind } from "../gen/mobula/v1/task_pb.js";
 import { invalid } from "../options.js";
 import { packFor } from "../refs.js";
+import { saveForReplay } from "../replay/save.js";
 import { runWithin } from "../task.js";
 import { traced } from "../tracing.js";
 import { unpack } from "../values/read.js";
+import type { Packed } from "../values/write.js";
+import { readResolved, resolveAt, withKeywords } from "./arguments.js";
 import { Checkpointer } from "./checkpoint.js";
 import { encodeFailure, errorNames } from "./failure.js";
 import { assignGpus } from "./gpus.js";
@@ -52,7 +54,8 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
     }
     outcome = { results: encoded, failed: false };
   } catch (error) {
-    outcome = { results: [encodeFailure(error, template.name, execute, call.began)], failed: true, errorNames: errorNames(error) };
+    const hint = await saveForReplay(worker, call, error);
+    outcome = { results: [encodeFailure(error, template.name, execute, call.began, hint)], failed: true, errorNames: errorNames(error) };
   }
   call.ended = true;
   if (worker.checkpointer && call.began && template.kind === TemplateKind.METHOD) await worker.checkpointer.save();
@@ -126,25 +129,8 @@ function methodsOf(actor: object): string[] {
 }
 
 async function argumentsOf({ session }: Worker, { execute }: Call): Promise<unknown[]> {
-  const read = async (encoded: Uint8Array) => unpack(await session.read(encoded), (named) => found(session, named));
-  const args = (await read(execute.args)) as unknown[];
-  for (const { position, value, objectId } of execute.resolved) {
-    const type = args[position]; // of a ref from a generated stub
-    const declared = (given: unknown) => (typeof type === "string" ? fitDescribed(type, given) : given);
-    if (value.length > 0) {
-      args[position] = declared(await read(value));
-      continue;
-    }
-    const entry = session.refer(objectId); // it did not fit the frame
-    try {
-      await session.until("value", entry, {});
-      args[position] = declared(await read(entry.value ?? value));
-    } finally {
-      session.release(entry);
-    }
-  }
-  if (execute.keywords.length === 0) return args;
-  // Keyword arguments become one object, as is usual in JavaScript.
-  const named = args.splice(args.length - execute.keywords.length);
-  return [...args, Object.fromEntries(execute.keywords.map((name, i) => [name, named[i]]))];
+  const decode = (packed: Packed) => unpack(packed, (named) => found(session, named));
+  const args = decode(await session.read(execute.args)) as unknown[];
+  for (const resolved of execute.resolved) resolveAt(args, resolved.position, await readResolved(session, resolved, decode));
+  return withKeywords(args, execute.keywords);
 }

@@ -61,6 +61,10 @@ func YieldUntil[T any](out *Results, seq iter.Seq2[T, error]) error {
 }
 
 func yieldItem[T any](out *Results, index int, v T) error {
+	if out.replayed != nil {
+		keep(out, v)
+		return nil
+	}
 	var encoded []byte
 	var holds []any // keeps the refs inside the item held until the item is sent
 	err := out.Items.Yield(func() ([]byte, error) {

@@ -245,6 +245,8 @@ type Results struct {
 	err    error
 	failed bool
 	holds  []any // the holds on the refs inside the results
+
+	replayed *[]any // receives the results and items of a replayed task, which are not encoded; nil in a worker
 }
 
 // NewResults returns an empty list; ctx bounds the wait for room in the object store.
@@ -252,6 +254,10 @@ func NewResults(ctx context.Context, rt *Runtime) *Results { return &Results{ctx
 
 // Set appends a result. The refs inside it stay held for as long as out is reachable.
 func Set[T any](out *Results, v T) {
+	if out.replayed != nil {
+		keep(out, v)
+		return
+	}
 	if out.err != nil {
 		return
 	}

@@ -60,6 +60,9 @@ func (w *Worker) finish(c *call, o *outcome) {
 	}
 	if o.err != nil {
 		e := w.failure(c, o.err, o.ran)
+		if o.ran {
+			w.saveForReplay(c, o.args, e)
+		}
 		done.Failed, done.ErrorNames = true, core.Registered(e)
 		done.Results = [][]byte{errorvalue.Encode(e)}
 	}

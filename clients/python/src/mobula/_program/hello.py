@@ -43,6 +43,8 @@ def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) ->
     hello.worker_args.append(sys.executable)
     try:
         hello.working_dir = os.getcwd()
+        if saved := os.environ.get("MOBULA_SAVE_FAILED_TASKS"):  # a worker's own directory may be a temporary copy
+            hello.worker_env["MOBULA_SAVE_FAILED_TASKS"] = os.path.abspath(saved)
     except OSError:  # it was removed: workers start in a scratch directory
         pass
     for name, value in os.environ.items():  # workers of a node of its own are this program's; those of another node have that node's environment
@@ -76,6 +78,7 @@ def _is_ordinary(name: str, value: str) -> bool:
 _SETTINGS = (
     "MOBULA_GO_PROGRAM", "MOBULA_RUNTIME_ENV_MAX_BYTES", "MOBULA_RAY", "MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES",
     "RAY_MAX_LIMIT_FROM_API_SERVER", "RAY_MAX_LIMIT_FROM_DATA_SOURCE", "RAY_SERVE_RUN_SYNC_IN_THREADPOOL",
+    "MOBULA_DEBUG_WAIT_SECONDS", "MOBULA_SAVE_FAILED_TASKS", "PYTHONBREAKPOINT", "RAY_DEBUG_POST_MORTEM",
 )  # fmt: skip
 """The variables that the workers of every driver get."""
 _PASSED_ON = ("MOBULA_BUSY_POLL", "MOBULA_CACHE_DIR", "VIRTUAL_ENV")

@@ -64,8 +64,8 @@ class NodeProcess:
 
 
 def exec_binary(arguments: list[str]) -> NoReturn:
-    """Replaces this process with the mobula program. Its commands for Serve and Ray use this interpreter by default."""
-    if arguments[:1] in (["serve"], ["ray"]):
+    """Replaces this process with the mobula program. Its commands that run Python use this interpreter by default."""
+    if arguments[:1] in (["debug"], ["serve"], ["ray"]):
         os.environ.setdefault("MOBULA_PYTHON", sys.executable)
     try:
         os.execv(find_binary(), ["mobula", *arguments])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
 from itertools import islice
 from types import AsyncGeneratorType, GeneratorType, ModuleType, NoneType
@@ -118,13 +118,23 @@ def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: 
         stored = s.work.open_value(encoded, execute)
         args = _values.unpack_args(stored.format, stored.meta, stored.buffers, stored.refs)
     typed = _resolve(s, execute, args) if execute.resolved else None
+    keywords = execute.keywords
+    if not keywords and not entry.portable and not typed:
+        return args, {}
+    return arrange(function, args, keywords, typed, entry.portable)
+
+
+def arrange(
+    function: Callable[..., Any], args: list[Any], keywords: Sequence[str], typed: list[int] | None, portable: bool
+) -> tuple[list[Any], dict[str, Any]]:
+    """Separates the keyword arguments. Converts the arguments at the positions ``typed``, or all arguments of a portable call."""
     kwargs: dict[str, Any] = {}
-    if execute.keywords:
-        n = len(args) - len(execute.keywords)
-        args, kwargs = args[:n], dict(zip(execute.keywords, args[n:], strict=True))
-    if not entry.portable and not typed:
+    if keywords:
+        n = len(args) - len(keywords)
+        args, kwargs = args[:n], dict(zip(keywords, args[n:], strict=True))
+    if not portable and not typed:
         return args, kwargs
-    return _declared().fit(function, args, kwargs, None if entry.portable else typed)  # type: ignore[no-any-return]
+    return _declared().fit(function, args, kwargs, None if portable else typed)  # type: ignore[no-any-return]
 
 
 def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[int]:
@@ -165,7 +175,7 @@ def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
     if entry.plain and kind is not GeneratorType and kind is not AsyncGeneratorType:
         return [_values.pack(value)]
     if kind is AsyncGeneratorType and entry.function is not None:  # only for a function; an actor's async generator runs in the actor's loop
-        value = _iterate_async(value)
+        value = iterate_async(value)
     if entry.streaming:
         count = _stream(s, entry, value, execute)
         return [_values.pack(count if entry.portable else None)]  # Ray's completed() is a ref of None
@@ -220,7 +230,7 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
     return items
 
 
-def _iterate_async(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
+def iterate_async(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
     """Iterates over an async generator in its own event loop."""
     import asyncio
 
@@ -345,6 +355,8 @@ def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, tas
     missing_module = isinstance(e, ModuleNotFoundError) or isinstance(e.__cause__, ModuleNotFoundError)
     if missing_module and "MOBULA_REMOTE_DRIVER" in os.environ and _REMOTE_MODULES not in getattr(e, "__notes__", ()):
         e.add_note(_REMOTE_MODULES)
+    if type(e).__name__ == "BdbQuit":
+        e.add_note("pdb has quit. If it had no input, call breakpoint() instead of pdb.set_trace(), and attach with `mobula debug`.")
     name = entry.name
     title = entry.short
     if execute.actor_id:

@@ -37,6 +37,7 @@ from mobula._worker.run import ActorExit, Entry, Results
 
 if TYPE_CHECKING:
     from mobula._calls.handle import ActorHandle
+    from mobula._debug.hooks import Hooks
     from mobula._session.session import Session
     from mobula._session.shared_types import Message
     from mobula._worker.lanes import Lanes
@@ -62,6 +63,7 @@ class Worker:
         self.actor_task: Task | None = None  # the task that created the actor
         self.incarnation = 1
         self.checkpointer: checkpoint.Checkpointer | None = None  # set if the actor saves its state
+        self.debug: Hooks | None = None  # set by the first breakpoint, or if failed tasks are saved or debugged
         self.is_async = False
         self.warned = False  # the warning about a blocking get was shown
         self.lanes: Lanes | None = None  # set if the actor's methods run concurrently
@@ -324,6 +326,8 @@ class Worker:
         """Sends the results of a task."""
         if os.getpid() != self.pid:
             _leave_fork(None)
+        if self.debug is not None:
+            self.debug.finished(task)
         if self.checkpointer is not None and task.template.kind == METHOD:
             self.checkpointer.save()
         entry.runs += 1
@@ -361,6 +365,8 @@ class Worker:
         from mobula._values import errors
 
         error = run.pack_error(e, entry, execute, task, self.actor_repr)
+        if self.debug is not None:
+            error = self.debug.failed(task, entry, e, error)
         entry.runs += 1
         spent = 0 < entry.max_calls <= entry.runs
         try:

@@ -40,7 +40,8 @@ _HOME = {
     "register_serializer": "mobula.util.serialization",
 }
 _MODULES = frozenset({
-    "actor_pool", "collective", "helpers", "joblib", "metrics", "multiprocessing", "queue", "scheduling_strategies", "serialization", "state",
+    "actor_pool", "collective", "helpers", "joblib", "metrics", "multiprocessing", "pdb", "queue", "scheduling_strategies", "serialization",
+    "state",
 })  # fmt: skip
 
 

@@ -91,6 +91,8 @@ def _task_error(v: pb.ErrorValue) -> x.RayTaskError:
             text = interactive_source.with_lines(v.stack)
         else:
             text = f"{header(title, v.pid)}\n{v.message}\n{v.stack}".rstrip()
+        if v.hint:
+            text = f"{text.rstrip()}\nHint: {v.hint}"
     return _known(x.RayTaskError(v.function, text, cause, prefix() + title, v.pid), v)  # type: ignore[no-any-return]
 
 

@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 import cloudpickle
 
 from mobula._calls.options import UNITS
+from mobula._debug import hooks
 from mobula._session.process import process
 from mobula.ray import _commands, _frameworks, _hook
 from mobula.ray._bridge import cluster, loopback, series, streams, worker
@@ -87,7 +88,7 @@ CHANGED: dict[str, Names] = {
 }
 """Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this machine unasked."""
 
-_NO_DEBUGGER = {"_is_ray_debugger_post_mortem_enabled": _always(False)}
+_DEBUGGER = {"_is_ray_debugger_post_mortem_enabled": hooks.wants_post_mortem, "_post_mortem": hooks.post_mortem}
 _ADDED: dict[str, Names] = {
     "ray": {"get": streams.get},
     "ray._common": {"__getattr__": lambda name: _hook.fall_back(f"ray._common.{name}")},
@@ -130,9 +131,9 @@ _ADDED: dict[str, Names] = {
     },
     "ray.experimental.tqdm_ray": {"RAY_TQDM_MAGIC": "__ray_tqdm_magic_token__"},
     "ray.util": {"PublicAPI": _public_api},
-    "ray.util.pdb": _NO_DEBUGGER,
+    "ray.util.pdb": _DEBUGGER,
     "ray.util.placement_group": {"_valid_resource_shape": _fits, "validate_placement_group": _always(True)},  # it is checked when it is made
-    "ray.util.rpdb": _NO_DEBUGGER,
+    "ray.util.rpdb": _DEBUGGER,
     "ray.util.scheduling_strategies": {"LabelMatchExpressionsT": dict},
     "ray.util.serialization": {"StandaloneSerializationContext": worker.SerializationContext},
 }

@@ -1,5 +1,5 @@
-"""Ray's ``ray.util.pdb``: its remote debugger, which Mobula does not have."""
+"""Ray's ``ray.util.pdb``: the names of ``mobula.util.pdb``."""
 
-from mobula.ray.util.rpdb import post_mortem, set_trace
+from mobula.util.pdb import post_mortem, set_trace
 
 __all__ = ["post_mortem", "set_trace"]
