@@ -15,6 +15,7 @@ from support.s3 import SECRET, USER, s3_server
 
 import mobula
 from mobula import data
+from mobula.data._resume.ids import KeySet, from_bytes
 from mobula.data.checkpoint import (
     CheckpointConfig,
     CheckpointCorruptError,
@@ -217,6 +218,15 @@ def test_bad_ids_are_an_error_before_any_function_runs(job, ids, message):
     assert not job.calls() and not job.out.exists()
 
 
+@pytest.mark.parametrize("words", [1, 2])
+def test_a_set_of_keys_agrees_with_a_list_also_if_hashes_begin_alike(words):
+    draw = np.random.default_rng(0)
+    for size in range(40):
+        given, asked = (from_bytes(draw.integers(-4, 4, count * words).tobytes(), 8 * words) for count in (size, 100))
+        keys, counts = KeySet(np.array_split(given, 3)), np.array([given.tolist().count(key) for key in asked.tolist()])
+        assert np.array_equal(keys.contains(asked), counts > 0) and np.array_equal(keys.repeated().contains(asked), counts > 1)
+
+
 def test_what_cannot_resume_is_refused(job):
     ds, tolerant = job.dataset(), job.dataset()
     tolerant.context.max_errored_blocks = 1
@@ -232,6 +242,8 @@ def test_what_cannot_resume_is_refused(job):
             write()
     with pytest.raises(InvalidCheckpointingConfig, match="no id column 'weight'"):
         job.run(id_column="weight")
+    with pytest.raises(CheckpointError, match="a checkpoint of Ray"):
+        job.run(checkpoint_path=job.folder / "in")
     with pytest.raises(TypeError, match="generated_id_column"):
         CheckpointConfig(checkpoint_path="a", generated_id_column="id")
     assert not job.calls() and ds.limit(2).count() == 2

@@ -59,7 +59,7 @@ def test_random_plans_resume_after_kills_of_the_driver_its_node_and_the_cluster(
     with nodes(binary) as group:
         head = member = None
         for number, victim in enumerate([*draw.sample(["driver", "node", "cluster"], 3), "driver", None]):
-            head = head or group.start(f"head{number}", "up", "--listen=127.0.0.1:0")
+            head = head or group.start(f"head{number}", "up", "--listen=127.0.0.1")
             member = member or group.start(f"member{number}", *head.join_arguments(), f"--cpus={draw.randint(1, 3)}")
             killed = {"node": [member], "cluster": [member, head]}.get(victim, [])
             # The last kill comes so late that it may hit the phases after the last commit.

@@ -53,29 +53,48 @@ def from_bytes(data: bytes | bytearray, key_bytes: int) -> Array:
     return np.frombuffer(data, _HASH_TYPE if key_bytes == _HASH_BYTES else _INTEGER_TYPE)
 
 
+def _words(keys: Array) -> list[Array]:
+    """Returns keys as one or two columns of integers, which NumPy sorts and searches several times faster than bytes."""
+    return list(keys.view(_INTEGER_TYPE).reshape(-1, keys.itemsize // 8).T)
+
+
 class KeySet:
-    """Keys in one sorted array."""
+    """Keys that are sorted by their first 8 bytes."""
 
     def __init__(self, arrays: Iterable[Array]) -> None:
-        data, sizes = bytearray(), set()
-        for keys in arrays:  # One growing buffer needs half the memory of a concatenation.
-            data += keys.tobytes()
-            sizes.add(keys.itemsize)
-        if len(sizes) > 1:
-            raise InvalidCheckpointingConfig("the id column has integers in some rows and strings in others")
-        self._keys = from_bytes(data, max(sizes, default=0))
-        self._keys.sort()
+        buffers: list[bytearray] = []  # A growing buffer needs half the memory of a concatenation.
+        for words in map(_words, arrays):
+            buffers = buffers or [bytearray() for _ in words]
+            if len(words) != len(buffers):
+                raise InvalidCheckpointingConfig("the id column has integers in some rows and strings in others")
+            for buffer, word in zip(buffers, words, strict=True):
+                buffer.extend(word.tobytes())
+        self._words = [np.frombuffer(buffer, _INTEGER_TYPE) for buffer in buffers or [bytearray()]]
+        if len(self._words) > 1:
+            self._words[1] = self._words[1][np.argsort(self._words[0])]
+        self._words[0].sort()
 
     def __len__(self) -> int:
-        return len(self._keys)
+        return len(self._words[0])
 
     def repeated(self) -> KeySet:
         """Returns the keys that were given more than once."""
-        return KeySet([self._keys[1:][self._keys[1:] == self._keys[:-1]]])
+        ties = np.flatnonzero(self._words[0][1:] == self._words[0][:-1])
+        candidates = np.column_stack([word[np.union1d(ties, ties + 1)] for word in self._words])
+        keys, counts = np.unique(from_bytes(candidates.tobytes(), 8 * len(self._words)), return_counts=True)
+        return KeySet([keys[counts > 1]])
 
     def contains(self, keys: Array) -> Array:
         """Returns for each key whether the set has it."""
-        if not len(self) or keys.dtype != self._keys.dtype:
-            return np.zeros(len(keys), bool)
-        found: Array = self._keys.take(self._keys.searchsorted(keys), mode="clip") == keys
+        found: Array = np.zeros(len(keys), bool)
+        words = _words(keys)
+        if not len(self) or len(words) != len(self._words):
+            return found
+        rows = np.argsort(words[0])  # A search for sorted keys has far fewer cache misses.
+        at = self._words[0].searchsorted(words[0][rows]).clip(max=len(self) - 1)
+        while len(rows):  # It repeats only if different hashes have the same first half.
+            begins_alike = self._words[0][at] == words[0][rows]
+            found[rows] = is_equal = begins_alike & (self._words[-1][at] == words[-1][rows])
+            goes_on = begins_alike & ~is_equal & (at + 1 < len(self))
+            rows, at = rows[goes_on], at[goes_on] + 1
         return found

@@ -99,8 +99,11 @@ class Checkpoint:
         return None
 
     def all_manifests(self) -> list[Manifest]:
-        """Returns the manifests of all destinations."""
-        folders = [self._root.child(name) for name in self._root.names() if name.startswith("write-")]
+        """Returns the manifests of all destinations. Raises CheckpointError if the path seems to hold a checkpoint of Ray."""
+        names = self._root.names()
+        if any(name.endswith(".parquet") for name in names):
+            raise CheckpointError(f"{self._root.path} has Parquet files, like a checkpoint of Ray, which Mobula cannot resume: use another path")
+        folders = [self._root.child(name) for name in names if name.startswith("write-")]
         return [Manifest.from_json(folder.read("manifest")[0]) for folder in folders if folder.has("manifest")]
 
     def take_over(self, expected: Manifest | None) -> None:
