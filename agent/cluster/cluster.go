@@ -37,6 +37,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/lease"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
@@ -94,6 +95,11 @@ func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	if join := host.Config.Join; join != nil && !platform.Linux {
+		if err := checkOneMachine(ctx, join.Address); err != nil {
+			return nil, err
+		}
+	}
 	c := &cluster{cfg: host.Config, id: id.Node(host.Ref.GetNodeId()), ref: host.Ref, log: host.Log, served: make(chan struct{}), news: make(chan struct{}, 1)}
 	c.registration, c.cfg.Lease = host.Registration, configured
 	c.ctx, c.stop = context.WithCancel(context.Background())
@@ -145,6 +151,9 @@ func (c *cluster) listen(ctx context.Context, where string) error {
 	}
 	if c.address, err = transport.Advertised(c.listener.Addr(), c.cfg.Advertise, c.via); err != nil {
 		return fmt.Errorf("choose the address to advertise: %w", err)
+	}
+	if !platform.Linux && !isLoopback(c.address) {
+		c.warn("Do not let other machines join this cluster, because " + oneMachine + ".")
 	}
 	if loopback != "" {
 		c.warn(fmt.Sprintf("The name %s resolves to %s here, which other machines cannot reach. So this node listens on all addresses, and advertises %s.",

@@ -4,5 +4,5 @@ package doctor
 
 import "context"
 
-// gatherSystem adds nothing, because no worker runs on this system.
-func gatherSystem(context.Context, Config, *Facts) {}
+// gatherSystem only names the back end, because the other checks are about Linux.
+func gatherSystem(_ context.Context, _ Config, f *Facts) { f.OS += " with the portable back end" }

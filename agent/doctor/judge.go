@@ -28,8 +28,8 @@ const (
 func Judge(f *Facts) []Finding {
 	if f.OS != "linux" {
 		return []Finding{
-			{"kernel", Warning, "This system is " + f.OS + ", and workers need Linux. Only remote drivers work here.",
-				`Start a cluster on Linux, and connect to it with an address such as "mobula://HOST".`},
+			{"kernel", Warning, "This system is " + f.OS + ". Here a node is experimental, and serves one machine.",
+				`For several machines, start a cluster on Linux, and connect to it with an address such as "mobula://HOST".`},
 			judgePython(f.Python),
 		}
 	}

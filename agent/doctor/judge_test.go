@@ -34,7 +34,7 @@ func TestEachFaultGivesOneFindingWithAFix(t *testing.T) {
 		status Status
 		says   string
 	}{
-		{func(f *Facts) { f.OS = "darwin" }, "kernel", Warning, "Only remote drivers work"},
+		{func(f *Facts) { f.OS = "darwin" }, "kernel", Warning, "serves one machine"},
 		{func(f *Facts) { f.ProcErr = cause }, "kernel", Error, "the cause"},
 		{func(f *Facts) { f.Kernel = "5.12.19" }, "kernel", Warning, "5.13"},
 		{func(f *Facts) { f.Kernel = "4.18.0-553.el8" }, "kernel", Warning, "5.13"},

@@ -28,6 +28,8 @@ If the servers have --secret-file, a member can use that flag instead of a token
 The dashboard of "mobula up" shows the whole cluster. This node serves one too only if it is given a
 --dashboard flag.
 
+On macOS, a node serves one machine, so ADDRESS must be on this machine.
+
   mobula join 10.0.0.1:6380 --token … --detach
   mobula join 127.0.0.1:6380 --token … --dir /var/lib/mobula --cpus 2
   mobula join 10.0.0.1:6380 --token … --dir /var/lib/mobula --control`

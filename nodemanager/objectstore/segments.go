@@ -73,6 +73,14 @@ func (s *Store) Register(sid Session, number uint32, length uint64, d Descriptor
 	return nil
 }
 
+// SharedWith returns the descriptor of a segment that a session writes or has been given to read. Otherwise it returns nil.
+func (s *Store) SharedWith(sid Session, number uint32) Descriptor {
+	if c := s.sessions[sid]; c != nil && (c.reads[number] != nil || c.segments[number] != nil) {
+		return s.segments[number].descriptor
+	}
+	return nil
+}
+
 // GiveBack removes an empty segment or an unused grant.
 func (s *Store) GiveBack(sid Session, number uint32) error {
 	c, err := s.client(sid)

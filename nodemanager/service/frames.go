@@ -167,6 +167,9 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	case *mobulav1.Query_ListNamedActors:
 		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.actors.listNames(ctx, s, k.ListNamedActors, r) })
 		return nil
+	case *mobulav1.Query_CopyBlock:
+		n.queries.answerLater(s, q, r, blockCopy(n.store, s, q, r))
+		return nil
 	case *mobulav1.Query_OfferCode:
 		n.shipper.onQuery(s, q, r)
 		return nil

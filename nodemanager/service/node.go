@@ -219,7 +219,7 @@ func openPool(n *Node) (processes, error) {
 	p, err := workerpool.Open(workerpool.Config{
 		Notify: func(e workerpool.Event) { n.processEvent(e.Process, e.Exit) },
 		Log:    n.output.onLine, Logs: n.cfg.Logs, Logger: n.cfg.Logger, OwnProcess: n.cfg.OwnProcess, InheritEnv: inherit,
-		StartBackoffMax: startBackoffMax, ProcessesMax: n.cfg.processesMax(),
+		StartBackoffMax: startBackoffMax, ProcessesMax: n.cfg.processesMax(), Dir: n.directory(),
 	})
 	if err != nil {
 		return nil, err

@@ -25,6 +25,8 @@ type session struct {
 	unpins     bool // the client sends one Unpin for every pin
 	goodbye    bool // the client has announced that it closes the session
 
+	noDescriptors bool // the client cannot receive descriptors, and this node is portable
+
 	stopped           *jobStoppedError // set once a driver has been told that its job is stopped
 	failure           string           // the unhandled error with which a driver has closed the session
 	exitStatusUnknown bool             // a driver has closed the session because it exits, and does not know with which status

@@ -17,6 +17,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/peercred"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
@@ -122,6 +123,7 @@ func (ss *sessionServer) hello(s *session) error {
 	}
 	s.pid, s.wantsLogs, s.flow.mayPushBytes = h.GetPid(), h.GetWantsLogs(), h.GetResultCreditBytes()
 	s.readsFiles, s.unpins = h.GetReadsFiles(), h.GetUnpins()
+	s.noDescriptors = !platform.Linux && h.GetNoDescriptors()
 	ss.loop.beginEvent()
 	defer ss.loop.unlock()
 	if ss.loop.closing() {
@@ -261,6 +263,7 @@ func (ss *sessionServer) welcome(s *session) {
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, Locates: s.link != nil && s.link.locates,
 		Fences: s.link != nil && s.link.fenceable, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
+		Portable: !platform.Linux,
 		Limits: &mobulav1.Limits{
 			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
 			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,

@@ -244,6 +244,9 @@ func canRead(s *session, p *objectstore.Placement) bool {
 
 // shareSegment sends a session the descriptor of a segment.
 func (sd *storeDriver) shareSegment(s *session, p *objectstore.Placement) bool {
+	if s.noDescriptors {
+		return true
+	}
 	var f *os.File
 	number, err := descriptor.Publish(fileOf(p.Descriptor)) // The store keeps the file open while the session pins an object in it.
 	if err == nil {
@@ -330,7 +333,7 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 		if s.job != nil {
 			s.job.budget.progress.grants++
 		}
-		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, sd.grant(s, e))
+		sd.sendGrant(s, sd.grant(s, e))
 	case objectstore.Refused:
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
 			Kind: fullKind(e.Err), Message: e.Err.Error(), CallSite: e.Err.CallSite,

@@ -5,13 +5,16 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/descriptor"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 )
 
 // A client that cannot create shared memory, such as one on Node.js, asks the node to create a segment for each object. The client opens the
 // segment through the node's descriptor in /proc, and writes it as a file. When the client sends the object, the node seals the segment
-// against further writes. Until then no other client knows the segment.
+// against further writes. Until then no other client knows the segment. A portable node has no /proc, so it sends the descriptor beside the
+// grant, or else the client writes with blockCopy.
 
 // nodeSegments holds the segments that the node has created for a session, and the session's requests for more.
 type nodeSegments struct {
@@ -52,6 +55,20 @@ func (sd *storeDriver) grant(s *session, e objectstore.Effect) *mobulav1.Grant {
 	}
 	s.nodeSegments.segments[e.Segment] = l
 	return g
+}
+
+// sendGrant sends a grant. A portable node adds the descriptor of a segment that it has created.
+func (sd *storeDriver) sendGrant(s *session, g *mobulav1.Grant) {
+	if platform.Linux || s.noDescriptors || g.GetNodeFd() == 0 {
+		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, g)
+		return
+	}
+	f, err := wire.Dup(s.nodeSegments.segments[g.GetSegment()].File())
+	if err != nil {
+		s.conn.Fail(err)
+	} else if s.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_GRANT, g, f) == nil { // The session's reader notices a failure.
+		sd.loop.markDirty(s)
+	}
 }
 
 // finishNodeSegment seals the segment of a block against writes, if the node created that segment.

@@ -29,15 +29,6 @@ func reopen(f *os.File, flag int) (*os.File, error) {
 func readOnly(f *os.File) (*os.File, error) { return reopen(f, os.O_RDONLY) }
 func writable(f *os.File) (*os.File, error) { return reopen(f, os.O_WRONLY) }
 
-// diskSpace returns the space that is available to this user, and the size of the disk.
-func diskSpace(dir string) (free, total uint64, err error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return 0, 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return fs.Bavail * uint64(fs.Bsize), fs.Blocks * uint64(fs.Bsize), nil
-}
-
 // OnDisk reports whether a directory exists and is on a disk. Files on tmpfs and ramfs use memory.
 func OnDisk(dir string) bool {
 	var fs unix.Statfs_t
@@ -73,11 +64,4 @@ func flush(f *os.File) {
 // readAhead asks the kernel to prefetch a range of the file.
 func readAhead(f *os.File, offset, n uint64) {
 	_ = descriptor.Use(f, func(fd int) error { return unix.Fadvise(fd, int64(offset), int64(n), unix.FADV_WILLNEED) }) // It is only advice.
-}
-
-func wrapFull(err error) error {
-	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		return fmt.Errorf("%w: %w", ErrFull, err)
-	}
-	return err
 }

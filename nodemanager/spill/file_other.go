@@ -3,11 +3,7 @@
 package spill
 
 import (
-	"errors"
-	"fmt"
-	"math"
 	"os"
-	"syscall"
 
 	"github.com/mobula-dev/mobula/internal/descriptor"
 )
@@ -24,15 +20,7 @@ func OnDisk(dir string) bool {
 	return err == nil && info.IsDir()
 }
 
-func diskSpace(string) (free, total uint64, err error) { return math.MaxInt64, 0, nil }
-func allocate(*os.File, uint64) error                  { return nil }
-func punch(*os.File, uint64, uint64) error             { return nil }
-func flush(*os.File)                                   {}
-func readAhead(*os.File, uint64, uint64)               {}
-
-func wrapFull(err error) error {
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("%w: %w", ErrFull, err)
-	}
-	return err
-}
+func allocate(*os.File, uint64) error      { return nil }
+func punch(*os.File, uint64, uint64) error { return nil }
+func flush(*os.File)                       {}
+func readAhead(*os.File, uint64, uint64)   {}

@@ -28,6 +28,9 @@ type Config struct {
 	Log LogSink
 	// Logs is the directory for log files; nil means no files. The caller owns it and must keep it open until the pool is closed.
 	Logs *logdir.Dir
+	// Dir is where the portable back end keeps copies of executables; empty means the temporary directory. No other pool may use a
+	// directory other than the temporary one.
+	Dir string
 	// Logger receives the pool's own warnings and errors; nil means slog.Default().
 	Logger *slog.Logger
 	// ProcessesMax bounds the processes alive at a time; 0 means 512.
@@ -96,8 +99,7 @@ type Spec struct {
 	// Executable is the program as an open file, because a path may name another program, or none, by the time it is used. The caller owns
 	// the file and may close it once Start has returned.
 	Executable *os.File
-	// Path is the program's path. It is used if Executable is nil, as for an installed interpreter, or if the system cannot execute a
-	// descriptor.
+	// Path is the program's path. It is used if Executable is nil, as for an installed interpreter.
 	Path string
 	// Args holds the program's name, which is required, and its arguments.
 	Args []string

@@ -15,16 +15,12 @@ import (
 // fork starts the program by its path. This system has no parent-death signal, so a worker exits on its own when its role connection
 // closes.
 func fork(p program, _ bool) (pid int, err error) {
-	path := p.path
-	if path == "" {
-		return 0, fmt.Errorf("start program %q: %w: this system starts programs by path only", p.args[0], errors.ErrUnsupported)
-	}
 	err = descriptor.UseAll(p.files, func(fds []int) (err error) {
 		attr := &syscall.ProcAttr{Dir: p.dir, Env: p.env, Sys: &syscall.SysProcAttr{Setpgid: true}}
 		for _, fd := range fds {
 			attr.Files = append(attr.Files, uintptr(fd))
 		}
-		pid, err = syscall.ForkExec(path, p.args, attr)
+		pid, err = syscall.ForkExec(p.path, p.args, attr)
 		return err
 	})
 	if err != nil {

@@ -30,6 +30,7 @@ type Pool struct {
 	forker   *forker
 	children *children
 	oom      *oomCounter
+	copies   *executableCopies
 	guard    *guardLink // nil unless Config.OwnProcess
 	orphans  *orphans   // nil unless Config.OwnProcess
 	stopRun  context.CancelFunc
@@ -64,7 +65,7 @@ func Open(cfg Config) (*Pool, error) {
 	secret := takeover.NewSecret() // Only its randomness is used.
 	p := &Pool{
 		cfg: cfg, name: fmt.Sprintf("%x", secret[:8]), null: null,
-		children: &children{pids: make(map[int]bool), tools: make(map[int]int)}, oom: newOOMCounter(),
+		children: &children{pids: make(map[int]bool), tools: make(map[int]int)}, oom: newOOMCounter(), copies: newExecutableCopies(cfg.Dir),
 		events: make(chan Event, 2*cfg.ProcessesMax),
 		procs:  make(map[id.Worker]*Process), crashLoops: make(map[id.Job]*crashLoop),
 		zygoteSlots: make(map[string]*zygoteSlot), zygotes: make(map[id.Worker]*zygote),
@@ -107,6 +108,9 @@ func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
 	}
 	release, err := p.localize(ctx, &spec)
+	if err == nil {
+		release, err = p.copies.use(&spec, release)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
@@ -22,6 +23,8 @@ const (
 	exitGrace = time.Second
 	// drainTimeout is how long to keep reading output after a worker has exited, if a process outside its group holds the pipe open.
 	drainTimeout = time.Second
+	// lastFramesTimeout is how long the portable back end reads a connection whose worker has exited.
+	lastFramesTimeout = 5 * time.Second
 )
 
 // Process is one worker process. Its methods may be called from any goroutine.
@@ -226,7 +229,7 @@ func (p *Pool) supervise(pr *Process, ready func()) ExitReason {
 		select {
 		case e.takeoverErr = <-took:
 		case <-time.After(exitGrace): // A subprocess outside the group holds the descriptor.
-			_ = pr.Conn().CloseRead() // An answer that has arrived can still be read.
+			stopReading(pr.Conn())
 			e.takeoverErr = <-took
 		}
 	}
@@ -294,9 +297,19 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 // disconnect shuts down the connection of an exited process. After a successful takeover, the receiver of the Ready event closes it.
 func (pr *Process) disconnect(tookOver bool) {
 	if tookOver {
-		_ = pr.Conn().CloseRead() // it may be closed already
+		stopReading(pr.Conn())
 	} else {
 		_ = pr.starter.Close() // nothing was sent on it
+	}
+}
+
+// stopReading makes reads of a connection fail instead of waiting, even if a subprocess holds the other end. What has arrived can still be
+// read. macOS discards that when the reading side is shut down, so the reader gets a deadline there.
+func stopReading(conn *net.UnixConn) {
+	if platform.Linux {
+		_ = conn.CloseRead() // It may be closed already.
+	} else {
+		_ = conn.SetReadDeadline(time.Now().Add(lastFramesTimeout)) // Likewise.
 	}
 }
 
@@ -386,7 +399,9 @@ func (pr *Process) terminate(cause Cause, send func() error) error {
 	if pr.cause == "" {
 		pr.cause = cause
 	}
-	if err := send(); err != nil {
+	if err := send(); !platform.Linux && (errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EPERM)) {
+		return ErrNotRunning // awaitExit has reaped it, or macOS refuses to signal a zombie.
+	} else if err != nil {
 		return fmt.Errorf("signal worker %v: %w", pr.worker, err)
 	}
 	return nil

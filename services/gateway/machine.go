@@ -21,6 +21,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/internal/interpreter"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/internal/workdir"
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
@@ -166,8 +167,12 @@ func (m *machine) openProgram(hash []byte) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	var magic [len(platform.MachO)]byte
+	if _, err := f.ReadAt(magic[:], 0); err == nil && runtime.GOOS == "darwin" && string(magic[:]) == platform.MachO {
+		return f, nil
+	}
 	wanted, known := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}[runtime.GOARCH]
-	if program, err := elf.NewFile(f); err != nil || known && program.Machine != wanted {
+	if program, err := elf.NewFile(f); err != nil || runtime.GOOS != "linux" || known && program.Machine != wanted {
 		_ = f.Close() // It was only read.
 		return nil, link.Closed(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, fmt.Sprintf("build it with GOOS=%s GOARCH=%s", runtime.GOOS, runtime.GOARCH),
 			"the executable of the job's workers is not a program for the node's system, %s/%s", runtime.GOOS, runtime.GOARCH)

@@ -10,6 +10,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/descriptor"
+	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/services/gateway/internal/link"
 )
@@ -65,7 +66,7 @@ func (v *values) fromDriver(kind mobulav1.FrameKind, payload []byte) error {
 func (v *values) fromNode(node *wire.Conn, kind mobulav1.FrameKind, payload []byte) (pass bool, err error) {
 	switch kind {
 	case mobulav1.FrameKind_FRAME_KIND_GRANT:
-		return true, v.onGrant(payload)
+		return true, v.onGrant(node, payload)
 	case mobulav1.FrameKind_FRAME_KIND_SEGMENT:
 		return false, v.onSegment(node, payload)
 	case mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE:
@@ -75,7 +76,7 @@ func (v *values) fromNode(node *wire.Conn, kind mobulav1.FrameKind, payload []by
 	}
 }
 
-func (v *values) onGrant(payload []byte) error {
+func (v *values) onGrant(node *wire.Conn, payload []byte) error {
 	var m mobulav1.Grant
 	if err := m.UnmarshalVT(payload); err != nil {
 		return err
@@ -87,7 +88,7 @@ func (v *values) onGrant(payload []byte) error {
 	if m.GetError() != nil {
 		return nil
 	}
-	f, err := openGranted(&m)
+	f, err := openGranted(node, &m)
 	if err == nil {
 		v.writable[m.GetSegment()] = &upload{file: f, left: size}
 	}
@@ -96,7 +97,10 @@ func (v *values) onGrant(payload []byte) error {
 
 // openGranted opens a segment that the node has created. The node runs in this process. If it has closed the session meanwhile, the
 // descriptor's number may belong to another file by now, so the name is checked.
-func openGranted(g *mobulav1.Grant) (*os.File, error) {
+func openGranted(node *wire.Conn, g *mobulav1.Grant) (*os.File, error) {
+	if !platform.Linux {
+		return node.TakeFile()
+	}
 	f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", g.GetNodeFd()), os.O_WRONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
