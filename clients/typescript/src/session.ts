@@ -34,10 +34,10 @@ import { TemplateSchema } from "./gen/mobula/v1/task_pb.js";
 import { ErrorValueSchema, ValueFormat } from "./gen/mobula/v1/value_pb.js";
 import type { Connection } from "./node.js";
 import { Overflow } from "./overflow.js";
+import { type CopyBlock, type Segments, segmentsOf } from "./platform.js";
 import { noPriorities } from "./priority.js";
 import type { Relay } from "./relay.js";
 import { encodeError, fromErrorValue } from "./remote-error.js";
-import { SharedMemory } from "./shared-memory.js";
 import { running } from "./task.js";
 import { Transfers } from "./transfers.js";
 import { ids, lay, open } from "./values/stored.js";
@@ -88,7 +88,7 @@ export class Session {
   readonly welcome: Welcome;
   /** The directory in which the job's workers start. */
   readonly directory: string;
-  readonly shared: SharedMemory;
+  readonly shared: Segments;
   /** The relay of a remote driver. */
   readonly relay: Relay | undefined;
   /** The owner of a driver's sessions. */
@@ -153,7 +153,7 @@ export class Session {
     });
     // A relay first uploads the job's files, and has time limits of its own.
     const timer = connection.relay ? undefined : setTimeout(() => end(`it did not answer within ${HANDSHAKE_MS / 1000} s`), HANDSHAKE_MS);
-    frames.send(FrameKind.HELLO, toBinary(HelloSchema, create(HelloSchema, hello)));
+    frames.send(FrameKind.HELLO, toBinary(HelloSchema, { ...create(HelloSchema, hello), noDescriptors: true }));
     try {
       return await opened;
     } catch (error) {
@@ -171,7 +171,7 @@ export class Session {
     this.#listener = listener;
     this.welcome = welcome;
     this.directory = directory;
-    this.shared = new SharedMemory(welcome.nodePid);
+    this.shared = segmentsOf(welcome, (block, data) => this.#copyBlock(block, data));
     this.#queue = new CreditQueue(frames, Number(welcome.creditBytes), Number(welcome.creditCount));
     this.#closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -245,12 +245,26 @@ export class Session {
     if (!grant || grant instanceof Error) throw grant ?? new MobulaError("INTERNAL", "a request for room got no answer");
     if (grant.error) throw fromErrorValue(grant.error);
     try {
-      await this.shared.write(grant.nodeFd, layout);
+      await this.shared.write(grant, layout);
     } catch (error) {
       this.#giveBack(grant.segment);
       throw error;
     }
     return encodePlaced(packed.refs, grant.segment, layout.size);
+  }
+
+  /** Unlike a query, a copy does not release the task's CPU, and cannot be aborted. */
+  async #copyBlock(...[value, blockData]: Parameters<CopyBlock>): Promise<Uint8Array> {
+    this.check();
+    const id = ++this.#query;
+    this.#frames.send(FrameKind.QUERY, toBinary(QuerySchema, create(QuerySchema, { id, kind: { case: "copyBlock", value }, blockData })));
+    if (this.#waiting++ === 0) this.#connection.socket.ref();
+    const reply = await new Promise<Reply | MobulaError>((resolve) => this.#queries.set(id, resolve));
+    this.#queries.delete(id);
+    if (--this.#waiting === 0 && !this.#listener.work) this.#connection.socket.unref();
+    if (reply instanceof Error) throw reply;
+    if (reply.error) throw fromErrorValue(reply.error);
+    return reply.blockData;
   }
 
   #giveBack(segment: number): void {

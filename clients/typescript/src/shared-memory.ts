@@ -48,7 +48,7 @@ export class SharedMemory {
   }
 
   /** Writes a value to the start of a segment that the node has allocated for it. Each part is written directly, without a copy. */
-  async write(nodeFd: number, { size, parts }: Layout): Promise<void> {
+  async write({ nodeFd }: { readonly nodeFd: number }, { size, parts }: Layout): Promise<void> {
     try {
       const fd = await promisify(open)(`/proc/${this.#pid}/fd/${nodeFd}`, "r+");
       try {
@@ -98,6 +98,6 @@ function unreachable(size: number, verb: string, cause: unknown): MobulaError {
   const why = `the value has ${size} bytes, and this process cannot ${verb} the shared memory where it belongs: ${(cause as Error).message}`;
   return new MobulaError("BAD_VALUE", why, {
     cause,
-    hint: "run this program on Linux, as the node's user, and in the node's PID namespace; or keep values below 100 KiB",
+    hint: "run this program as the node's user, and in the node's PID namespace; or keep values below 100 KiB",
   });
 }

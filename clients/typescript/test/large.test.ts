@@ -22,7 +22,8 @@ test("large values are arguments, results, items and puts, and go when nobody ne
   for await (const block of remote.blocks.stream(20, 3_000_000)) sum += block.length + (block[0] as number);
   assert.equal(sum, 20 * 3_000_000 + 190);
   for (let i = 0; i < 40; i++) await mobula.get(remote.sum.remote(numbers)); // more than the store holds
-  const segments = () => readdirSync(`/proc/${cluster.nodePid}/fd`).filter((fd) => isSegment(`/proc/${cluster.nodePid}/fd/${fd}`)).length;
+  const descriptors = `${process.env.MOBULA_TEST_PROC ?? "/proc"}/${cluster.nodePid}/fd`;
+  const segments = () => readdirSync(descriptors).filter((fd) => isSegment(`${descriptors}/${fd}`)).length;
   await eventually("few segments are left", () => segments() < 10);
   await mobula.shutdown();
 });
@@ -47,7 +48,7 @@ test("what does not fit the store is said where it is got", async () => {
 
 function isSegment(path: string): boolean {
   try {
-    return readlinkSync(path).startsWith("/memfd:mobula-");
+    return /^\/memfd:mobula-|\/mobula-[^/]+ \(deleted\)$/.test(readlinkSync(path));
   } catch {
     return false; // it was closed meanwhile
   }
