@@ -79,6 +79,8 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         extension = package / "_fast.abi3.so"
         extension.unlink(missing_ok=True)
         cross_compiler = os.environ.get("MOBULA_BUILD_CC")
+        if _target()[0] != "linux":
+            return "it needs Linux"  # On macOS, send ignores MSG_DONTWAIT.
         if not cross_compiler and _target() != _HOST:
             return "it cannot be built for another platform"
         if os.environ.get("MOBULA_PURE_PYTHON", "0") not in ("", "0"):
@@ -90,12 +92,11 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         compiler = shlex.split(cross_compiler or os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
         if shutil.which(compiler[0]) is None:
             return f"the C compiler {compiler[0]} is not on PATH"
-        shared = ["-bundle", "-undefined", "dynamic_lookup"] if sys.platform == "darwin" else ["-shared"]
         flags = ["-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", *shlex.split(os.environ.get("CFLAGS", "")), f"-I{sysconfig.get_path('include')}"]
         sources = map(str, sorted(package.joinpath("_c").glob("*.c")))
         # A new file, then a rename: another build may do the same.
         fresh = extension.with_name(f".fast.{os.getpid()}.new")
-        done = subprocess.run([*compiler, *flags, *shared, "-o", str(fresh), *sources], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        done = subprocess.run([*compiler, *flags, "-shared", "-o", str(fresh), *sources], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode:
             fresh.unlink(missing_ok=True)
             return f"the compiler refused it:\n{done.stdout}"

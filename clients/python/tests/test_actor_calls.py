@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from support.eventually import eventually
+from support.proc import PROC
 
 import mobula
 from mobula import exceptions
@@ -75,7 +76,7 @@ def test_an_actor_can_have_a_handle_of_itself_and_ends_all_the_same() -> None:
     assert mobula.get(s.me_again.remote()) == s
     pid = mobula.get(s.pid.remote())
     del s
-    eventually(lambda: not os.path.exists(f"/proc/{pid}"), "the actor ends")
+    eventually(lambda: not os.path.exists(f"{PROC}/{pid}"), "the actor ends")
 
 
 def test_results_that_an_async_actor_has_gathered_arrive_while_a_later_call_blocks_its_loop(tmp_path: Path) -> None:

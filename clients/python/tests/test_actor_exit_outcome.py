@@ -6,6 +6,7 @@ import signal
 
 import pytest
 from support.eventually import eventually
+from support.proc import PROC
 
 import mobula
 
@@ -45,5 +46,5 @@ def test_a_second_request_to_exit_does_not_cut_the_shutdown_short(node, tmp_path
     actor = Saver.remote()
     pid = mobula.get(actor.__ray_call__.remote(lambda _: os.getpid()))
     actor.__ray_terminate__.remote()
-    eventually(lambda: not os.path.exists(f"/proc/{pid}"))
+    eventually(lambda: not os.path.exists(f"{PROC}/{pid}"))
     assert (tmp_path / "saved").exists()

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from support.eventually import eventually
+from support.proc import PROC
 
 _SRC = str(Path(__file__).resolve().parents[1] / "src")
 
@@ -53,7 +54,7 @@ def test_the_first_use_starts_a_node_that_ends_with_the_program(run) -> None:  #
     value, pid = out.split()
     assert value == "1"
     assert err == ""
-    assert not os.path.exists(f"/proc/{pid}")
+    assert not os.path.exists(f"{PROC}/{pid}")
 
 
 def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[no-untyped-def]
@@ -145,7 +146,7 @@ def test_ctrl_c_interrupts_a_get_and_leaves_nothing_behind(run) -> None:  # type
     out, err = process.communicate(timeout=60)
     assert out == "interrupted\n"
     assert err == ""
-    assert not os.path.exists(f"/proc/{node}") and not os.path.exists(f"/proc/{worker}")
+    assert not os.path.exists(f"{PROC}/{node}") and not os.path.exists(f"{PROC}/{worker}")
 
 
 def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: ignore[no-untyped-def]
@@ -164,7 +165,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
     pids = [int(p) for p in process.stdout.readline().split()]
     process.kill()
     process.communicate()
-    eventually(lambda: not any(os.path.exists(f"/proc/{p}") for p in pids), "the exit of the node and its workers")
+    eventually(lambda: not any(os.path.exists(f"{PROC}/{p}") for p in pids), "the exit of the node and its workers")
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from support.eventually import eventually
+from support.proc import PROC
 
 import mobula
 from mobula.util.placement_group import placement_group, remove_placement_group
@@ -28,7 +29,7 @@ def node(binary: str) -> Iterator[None]:
 @mobula.remote(max_calls=0)
 def look(resource: str = "GPU", variable: str = "CUDA_VISIBLE_DEVICES") -> tuple[str | None, list[str], int]:
     """Returns the variable as the kernel gave it to the interpreter, before a zygote's imports or any other code."""
-    with open("/proc/self/environ", errors="replace") as f:
+    with open(f"{PROC}/self/environ", errors="replace") as f:
         first = dict(entry.partition("=")[::2] for entry in f.read().split("\0")).get(variable)
     assert os.environ.get(variable) == first
     return first, mobula.get_runtime_context().get_accelerator_ids()[resource], os.getpid()

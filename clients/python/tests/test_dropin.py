@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.proc import PROC
 
 import mobula
 
@@ -327,7 +328,7 @@ print(ray.nodes()[0]["Labels"]["zone"], ray.nodes()[0]["Labels"]["rack"])
     first, cpus, second, listed, *labels = on_mobula(program, tmp_path).split()
     assert (cpus, listed, labels) == ("3", "True", ["a", "b"])
     for pid in (first, second):
-        command = Path("/proc", pid, "cmdline")
+        command = Path(PROC, pid, "cmdline")
         assert not command.exists() or not command.read_bytes()  # a process that nobody has waited for has none
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import os
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -14,6 +13,7 @@ from support.interrupts import inject_interrupt
 
 import mobula
 from mobula._session.process import process
+from mobula._wire import hot, pure
 
 pytestmark = [pytest.mark.usefixtures("node"), pytest.mark.timeout(300)]
 BIG = b"x" * 300_000
@@ -100,7 +100,7 @@ def test_whatever_is_raised_in_the_middle_leaves_the_session_whole(name: str) ->
         mobula.get(same.remote(0))
         return len(s._values) - before
 
-    if "MOBULA_PURE_PYTHON" in os.environ:
+    if hot.Ref is pure.Ref:
         return  # in pure Python a ref's constructor can be interrupted, which leaks its hold until the session ends
     assert eventually(lambda: left() < 12), f"{left()} objects are held for ever"  # interrupts between a hold and its ref leak a few
 

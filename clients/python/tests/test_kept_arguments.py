@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from support.eventually import eventually
+from support.proc import PROC
 
 np = pytest.importorskip("numpy")
 
@@ -37,7 +38,7 @@ class Keeper:
 
     def own_bytes(self) -> int:
         gc.collect()
-        with open("/proc/self/status") as f:
+        with open(f"{PROC}/self/status") as f:
             return 1024 * next(int(line.split()[1]) for line in f if line.startswith("RssAnon:"))
 
 

@@ -69,10 +69,13 @@ def test_the_node_tells_what_it_does(port: int) -> None:
     assert total(port, "ray_resources", Name="CPU") == 2
     eventually(lambda: total(port, "ray_actors", State="ALIVE") == 1)
     eventually(lambda: total(port, "ray_tasks", State="FINISHED") >= 1)
-    assert 0 < total(port, "ray_node_mem_used") < total(port, "ray_node_mem_total")
     assert total(port, "ray_object_store_available_memory") > 0
     assert total(port, "ray_workers") >= 1
     assert {s.labels["SessionName"] for s in samples(port)["ray_resources"]} == {mobula.get_runtime_context().get_session_name()}
+
+
+def test_the_node_reports_the_memory_of_its_machine(port: int) -> None:
+    assert 0 < total(port, "ray_node_mem_used") < total(port, "ray_node_mem_total")
 
 
 def test_what_programs_count_is_added_up_also_when_they_have_ended(port: int) -> None:

@@ -53,7 +53,7 @@ def turn(name):
 pids = [turn(str(i)) for i in range(7)]
 assert turn("6") == pids[6] and turn("5") == pids[5] and turn("6") == pids[6]
 from tests.support.eventually import eventually
-eventually(lambda: sum(os.path.exists(f"/proc/{pid}") for pid in pids) <= 4)
+eventually(lambda: sum(os.path.exists(f"{os.getenv('MOBULA_TEST_PROC', '/proc')}/{pid}") for pid in pids) <= 4)
 """
     )
     assert done.returncode == 0, done.stderr

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from support.eventually import eventually
 from support.nodes import logs, nodes
+from support.proc import PROC
 
 import mobula
 from mobula.util import placement_group, placement_group_table
@@ -64,7 +65,7 @@ def test_a_cycle_of_actors_stops_unless_it_is_reachable_or_works(member: Any) ->
         b = member.options(resources=second, max_restarts=1).remote(a)
         kept = mobula.put([b, bytes(1 << 20)]) if case == "through a value" else b
         mobula.get(b.run.remote(int))
-        into[f"{case} {first} {second}"] = Path(f"/proc/{mobula.get(a.keep.remote(b if kept is b else [kept]))}")
+        into[f"{case} {first} {second}"] = Path(f"{PROC}/{mobula.get(a.keep.remote(b if kept is b else [kept]))}")
         return a
 
     def remaining() -> list[str]:

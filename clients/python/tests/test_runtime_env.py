@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.proc import PROC
 from support.wheels import wheel
 
 import mobula
@@ -481,7 +482,7 @@ def test_unknown_fields_do_nothing() -> None:
 def test_workers_can_be_started_anew() -> None:
     @mobula.remote
     def parent() -> str:
-        with open(f"/proc/{os.getppid()}/cmdline") as f:
+        with open(f"{PROC}/{os.getppid()}/cmdline") as f:
             return f.read()
 
     assert "_zygote" in mobula.get(parent.options(runtime_env={"config": {"start": "fork"}}).remote())

@@ -23,8 +23,9 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import IO
 
+from mobula._platform import LINUX
+
 _REAL_RAY = {"MOBULA_RAY": "0"}  # The package mobula-ray may be installed.
-_LINUX = sys.platform == "linux"
 _PR_SET_CHILD_SUBREAPER = 36
 # Looking at memory costs time on the machine that is measured: at most one part in twenty of it, and at most four times a second.
 _SAMPLE_S = 0.25
@@ -127,7 +128,7 @@ def _ray_python(named: str | None, first: str) -> str:
 
 def _adopt_orphans() -> None:
     """Makes processes that lose their parent children of this one, so that what they used is counted and they can be ended."""
-    if _LINUX:
+    if LINUX:
         import ctypes
 
         ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
@@ -152,7 +153,7 @@ def _run(on: str, command: Sequence[str], quiet: bool) -> Run:
             print(f"on {on} it exited with status {process.returncode}; the end of its standard error:", file=sys.stderr)
             print("\n".join(_text(errors).splitlines()[-_LINES_SHOWN:]), file=sys.stderr)
     cpu = after.children_user + after.children_system - before.children_user - before.children_system
-    known = _LINUX
+    known = LINUX
     return Run(
         on=on,
         status=process.returncode,
@@ -174,7 +175,7 @@ def _text(file: IO[bytes]) -> str:
 def _watch(process: subprocess.Popen[bytes]) -> _Peak:
     """Waits for the process and returns the most that it and its descendants had at one time."""
     peak = _Peak()
-    if not _LINUX:
+    if not LINUX:
         process.wait()
         return peak
     # The first look comes early: a short program is seen too.
@@ -236,7 +237,7 @@ def _memory(pid: int) -> tuple[int, int]:
 
 def _end_orphans() -> int:
     """Waits for what the program has left running, then ends it; returns how many processes had to be ended."""
-    if not _LINUX:
+    if not LINUX:
         return 0
     end = time.monotonic() + _LINGER_S
     while _reap() and time.monotonic() < end:

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import math
 import os
-import sys
 from typing import NamedTuple
+
+from mobula._platform import cpu_count
 
 
 class Memory(NamedTuple):
@@ -26,7 +27,7 @@ class Machine:
 
     def cpus(self) -> float:
         """Returns the CPUs of the affinity, or the lowest quota of the control groups. The result is at least 1."""
-        cpus = float(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1)
+        cpus = float(cpu_count())
         return max(1.0, round(min(cpus, self.cpu_quota()), 4))
 
     def cpu_quota(self) -> float:

@@ -92,6 +92,8 @@ class Children:
     def exited(self) -> list[tuple[int, int]]:
         """Returns the process id and wait status of each worker that has exited since the last call. The descriptor must be readable."""
         os.read(self._read_end, 4096)  # first, so that a worker that exits during the loop makes the descriptor readable again
+        if sys.platform != "linux":
+            raise AssertionError("only Linux has zygotes")
         results = [os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG) for pid in self._running]
         exits = [(result.si_pid, _wait_status(result.si_code, result.si_status)) for result in results if result is not None]
         self._running.difference_update(pid for pid, _ in exits)

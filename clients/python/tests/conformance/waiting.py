@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 
 from support.eventually import eventually
@@ -20,7 +21,7 @@ def call_until_it_raises(call: Callable[[], object]) -> None:
 def alive(pid: int) -> bool:
     """Says whether a process runs."""
     try:
-        with open(f"/proc/{pid}/stat") as stat:
+        with open(f"{os.getenv('MOBULA_TEST_PROC', '/proc')}/{pid}/stat") as stat:
             return stat.read().rpartition(")")[2].split()[0] != "Z"
     except (FileNotFoundError, ProcessLookupError):
         return False

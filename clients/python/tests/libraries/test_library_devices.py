@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from support.proc import PROC
 
 import mobula
 from mobula import data, rl, serve, tune
@@ -12,7 +13,7 @@ from mobula import data, rl, serve, tune
 def first_devices(binary, monkeypatch):
     def read():
         """Returns the variable as the kernel gave it to the interpreter."""
-        variables = dict(entry.partition("=")[::2] for entry in Path("/proc/self/environ").read_text(errors="replace").split("\0"))
+        variables = dict(entry.partition("=")[::2] for entry in Path(f"{PROC}/self/environ").read_text(errors="replace").split("\0"))
         assert [variables["CUDA_VISIBLE_DEVICES"]] == mobula.get_gpu_ids()
         return variables["CUDA_VISIBLE_DEVICES"]
 

@@ -34,6 +34,6 @@ def first_line(client: JobSubmissionClient, submission: str) -> str:
 
 def is_gone(pid: str) -> bool:
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+        return Path(f"{PROC}/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
     except OSError:
         return True

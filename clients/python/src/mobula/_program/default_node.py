@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 
+from mobula._platform import cache_directory
+
 _DIRECTORY_BYTES_MAX = 93
 
 
@@ -11,7 +13,7 @@ def directories() -> list[str]:
     """Returns the directories that ``mobula up`` may use on this machine if it is given none, the preferred one first."""
     if runtime := os.environ.get("XDG_RUNTIME_DIR"):
         return [os.path.join(runtime, "mobula")]
-    old = os.path.normpath(os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mobula"))
+    old = os.path.normpath(os.path.join(cache_directory(), "mobula"))
     host = os.uname().nodename
     own = os.path.join(old, "host-" + os.path.basename(host))
     if len(os.fsencode(own)) > _DIRECTORY_BYTES_MAX:

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from mobula._platform import LINUX
 from mobula._runtime_env import snapshot, uv_project
 
 _SELECTING = frozenset({
@@ -62,7 +63,7 @@ def parse(words: Sequence[str]) -> tuple[Options, str] | None:
 
 def _process(pid: int) -> tuple[int, list[str], str]:
     """Returns the parent, the command and the working directory of a process."""
-    if sys.platform == "linux":
+    if LINUX:
         parent = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]
         return int(parent), os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"), os.readlink(f"/proc/{pid}/cwd")
     else:

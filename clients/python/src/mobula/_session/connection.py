@@ -58,6 +58,7 @@ class Connection(Objects):
         super().__init__(conn, lock, unhandled)
         self.role = role
         self.node_pid = welcome.node_pid
+        self.portable = welcome.portable
         self.in_loop = False  # True if an event loop on the main thread reads and runs the callbacks
         self.backlog = 0  # how many calls that event loop has scheduled and not started
         self._gather_until = 0.0

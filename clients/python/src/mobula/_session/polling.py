@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import sys
 from functools import cache
 
 from mobula._machine import Machine
+from mobula._platform import LINUX, cpu_count
 from mobula._wire.hot import Poller
 
 
@@ -28,5 +28,5 @@ def is_allowed(setting: str, cores: int, quota: float) -> bool:
 
 def new_poller() -> Poller | None:
     """Returns a poller, or None if this process may not poll. The rules depend on Linux's scheduler."""
-    allowed = sys.platform == "linux" and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), len(os.sched_getaffinity(0)), cpu_quota())
+    allowed = LINUX and is_allowed(os.environ.get("MOBULA_BUSY_POLL", ""), cpu_count(), cpu_quota())
     return Poller() if allowed else None

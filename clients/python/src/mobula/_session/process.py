@@ -51,11 +51,12 @@ def raise_file_limit() -> None:
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = FILES_WANTED if hard == resource.RLIM_INFINITY else min(hard, FILES_WANTED)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
+    while soft != resource.RLIM_INFINITY and soft < wanted:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            return
         except (OSError, ValueError):
-            pass  # a sandbox forbids it
+            wanted //= 2  # macOS has a maximum below the hard limit, or a sandbox forbids it
 
 
 def _after_fork() -> None:

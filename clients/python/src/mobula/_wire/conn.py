@@ -12,14 +12,17 @@ is changed by plain assignments, between which no signal is looked at.
 from __future__ import annotations
 
 import array
+import contextlib
+import errno
 import os
 import select
 import socket
 import struct
 from collections import deque
 from threading import get_ident
-from time import monotonic_ns
+from time import monotonic_ns, sleep
 
+from mobula._platform import LINUX
 from mobula._wire.frames import FRAME_MAX, HEADER, HEADER_SIZE, Broken, ProtocolError, frame, interrupts
 from mobula._wire.hot import Pipe
 from mobula._wire.locks import Lock
@@ -27,6 +30,8 @@ from mobula._wire.locks import Lock
 _READ_BYTES = 64 << 10
 _POLL_MAX_MS = 1_000_000.0
 """Longest single wait: whoever waits looks at its deadline and waits again, for as long as it likes, infinity included."""
+_SOCKET_BYTES = 256 << 10
+"""The size of the socket's buffers. The default is 208 KiB on Linux, and 8 KiB on macOS."""
 _FILES_MAX = 16
 """How many received descriptors may wait for the frame that they belong to."""
 _ANCILLARY = socket.CMSG_SPACE(_FILES_MAX * 4) if hasattr(socket, "CMSG_SPACE") else 0
@@ -51,6 +56,10 @@ class Conn(Pipe):
 
     def __init__(self, sock: socket.socket, lock: Lock) -> None:
         sock.setblocking(True)
+        if not LINUX:
+            with contextlib.suppress(OSError):  # the first read reports a closed socket
+                for option in socket.SO_SNDBUF, socket.SO_RCVBUF:
+                    sock.setsockopt(socket.SOL_SOCKET, option, _SOCKET_BYTES)
         self.sock = sock
         self._fd = sock.fileno()
         self.data = b""
@@ -202,6 +211,9 @@ class Conn(Pipe):
                 rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [self._tail_file]))]
                 self._sent.extend(map(self.sock.sendmsg, ([tail],), (rights,)))
         except OSError as e:
+            if e.errno == errno.EMSGSIZE:  # macOS does not wait until there is room for a descriptor
+                sleep(0.001)
+                return
             if interrupts(e):
                 raise
             raise Broken(str(e)) from e

@@ -1,6 +1,7 @@
 """The inner loops of the client: those in C where this package has them, else those in Python.
 
 A package that was built without a C compiler, another kind of Python, and MOBULA_PURE_PYTHON=1 in the environment have those in Python.
+So has macOS, where ``send`` ignores MSG_DONTWAIT.
 """
 
 from __future__ import annotations
@@ -8,7 +9,9 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING or os.environ.get("MOBULA_PURE_PYTHON", "0") not in ("", "0"):
+from mobula._platform import LINUX
+
+if TYPE_CHECKING or not LINUX or os.environ.get("MOBULA_PURE_PYTHON", "0") not in ("", "0"):
     from mobula._wire import pure as _loops
 else:
     try:

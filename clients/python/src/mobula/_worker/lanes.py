@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-import select
+import selectors
 import threading
 import time
 from collections import deque
@@ -317,9 +317,9 @@ def serve_loop(worker: Worker, creation: session_pb2.Execute) -> int:
         worker.lanes = lanes
         session = worker.session
         worker.work.on_execute(lanes.arrived)
-        # uvloop makes a watched descriptor non-blocking, but other readers need a blocking socket. So the loop watches an epoll descriptor instead.
-        watcher = select.epoll()
-        watcher.register(session.fileno(), select.EPOLLIN)
+        # uvloop makes a watched descriptor non-blocking, but other readers need a blocking socket. So the loop watches an epoll or a kqueue instead.
+        watcher = selectors.DefaultSelector()
+        watcher.register(session.fileno(), selectors.EVENT_READ)
         loop.add_reader(watcher.fileno(), lanes.readable)
         session.flush()
         lanes.readable()

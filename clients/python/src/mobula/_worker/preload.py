@@ -156,7 +156,8 @@ def idly(run: Callable[[], None]) -> bool:
     def body() -> None:
         try:
             if not os.environ.get(CHURN_VARIABLE):
-                os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+                if sys.platform == "linux":
+                    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
         except OSError:
             pass  # a sandbox that does not let it: then it competes
         run()

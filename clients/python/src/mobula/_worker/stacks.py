@@ -24,6 +24,8 @@ from itertools import chain
 from operator import call
 from typing import TYPE_CHECKING, Any
 
+from mobula._platform import LINUX
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from types import FrameType
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
 _THREADS_MAX = 1000
 _FRAMES_MAX = 128
 _SEND_SECONDS = 5
-_BLOCKED_SIGNALS = signal.valid_signals() - {signal.SIGWINCH} if sys.platform == "linux" else set[int]()
+_BLOCKED_SIGNALS = signal.valid_signals() - {signal.SIGWINCH} if LINUX else set[int]()
 _PEER = struct.Struct("iII")  # struct ucred
 _DIRECTORY = os.path.dirname(__file__)
 _STEPS: dict[bool, tuple[Callable[[], Any], ...]] = {True: (gc.disable, sys._current_frames, gc.enable), False: (int, sys._current_frames, int)}
@@ -42,7 +44,7 @@ _STEPS: dict[bool, tuple[Callable[[], Any], ...]] = {True: (gc.disable, sys._cur
 
 def serve(worker: Worker) -> None:
     """Starts the thread. If the system lacks something that it needs, the worker runs without it."""
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not LINUX:
         return
     with contextlib.suppress(OSError, RuntimeError):
         listener = _socket.socket(_socket.AF_UNIX)  # not the class of `socket`, which gevent replaces
@@ -76,6 +78,8 @@ def _run(worker: Worker, listener: _socket.socket, dumps: int, started: Callable
         while listener.getsockname() == address:  # otherwise user code has closed the descriptor, and its number may be in use again
             connection = _socket.socket(fileno=listener._accept()[0])  # type: ignore[attr-defined]
             with contextlib.closing(connection), contextlib.suppress(Exception):  # the node reports an incomplete answer
+                if sys.platform != "linux":
+                    raise AssertionError("only Linux has abstract sockets")
                 if _PEER.unpack(connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, _PEER.size))[1] == os.geteuid():
                     answer = json.dumps(snapshot(worker)).encode()
                     connection.settimeout(_SEND_SECONDS)

@@ -8,6 +8,7 @@ import sys
 
 from mobula._calls.options import UNITS
 from mobula._gen import task_pb2
+from mobula._platform import loaded_libraries
 
 VARIABLE = "OMP_NUM_THREADS"
 """What OpenMP, OpenBLAS, MKL, PyTorch and others read when they are loaded."""
@@ -59,9 +60,7 @@ def _tell(number: int) -> None:
     torch = sys.modules.get("torch")
     if hasattr(torch, "set_num_threads"):
         torch.set_num_threads(number)  # type: ignore[union-attr]
-    with open("/proc/self/maps") as f:
-        paths = {line[line.index("/") :].rstrip("\n") for line in f if ".so" in line and "/" in line}
-    for path in paths:
+    for path in loaded_libraries():
         name = os.path.basename(path)
         for part, functions in _SETTERS.items():
             if part not in name:

@@ -11,6 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import requests
+from support.proc import PROC
 
 import mobula
 from mobula import serve
@@ -84,9 +85,9 @@ def replicas(deployment):
 
 def children(parent):
     found = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+    for pid in filter(str.isdigit, os.listdir(PROC)):
         try:
-            if Path("/proc", pid, "stat").read_text().rpartition(")")[2].split()[1:2] == [str(parent)]:
+            if Path(PROC, pid, "stat").read_text().rpartition(")")[2].split()[1:2] == [str(parent)]:
                 found.append(int(pid))
         except OSError:  # it has ended
             continue

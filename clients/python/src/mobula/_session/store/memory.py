@@ -12,6 +12,7 @@ import threading
 import weakref
 from collections.abc import Callable
 
+from mobula._platform import LINUX
 from mobula._session.shared_types import Buffer
 
 PAGE = 4096
@@ -74,11 +75,12 @@ class Mapping:
         self.length, self.fd = 0, -1
         self.address = _map(fd, length, protection, flags, offset)
         self.length = length
-        libc.madvise(self.address, length, _MADV_HUGEPAGE)  # a failure is harmless
+        if LINUX:
+            libc.madvise(self.address, length, _MADV_HUGEPAGE)  # a failure is harmless
 
     def keep_descriptor(self, fd: int) -> None:
-        """Keeps a duplicate of the segment's descriptor in `fd`, for private mappings. Does nothing if descriptors are scarce."""
-        if len(_with_descriptor) < min(_DESCRIPTORS_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 16):
+        """Keeps a duplicate of the segment's descriptor in `fd`, for private mappings. Does nothing if descriptors are scarce, or without Linux."""
+        if LINUX and len(_with_descriptor) < min(_DESCRIPTORS_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 16):
             _with_descriptor.add(id(self))
             self.fd = libc.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
 

@@ -6,6 +6,7 @@ import ctypes
 import fcntl
 import mmap
 import os
+import sys
 import time
 from bisect import bisect_left
 
@@ -67,22 +68,20 @@ class Extents:
 
 
 class WritableSegment:
-    """A segment that this process writes."""
+    """A segment that this process writes. It is a sealed memfd or, for a portable node, a temporary file without a name."""
 
-    __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "id", "length", "mapping", "memory")
+    __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "id", "length", "mapping", "memory", "sealed")
 
-    def __init__(self, number: int, length: int) -> None:
+    def __init__(self, number: int, length: int, *, sealed: bool = True) -> None:
         self.id = number
+        self.sealed = sealed
         self.length = length
         self.fd = -1
-        self.fd = _memfd(f"mobula-{number}")
+        self.fd = _memfd(f"mobula-{number}") if sealed else _unnamed_file(f"mobula-{number}")
         os.ftruncate(self.fd, length)
         self.mapping = Mapping(self.fd, length, mmap.PROT_READ | mmap.PROT_WRITE)
-        seals = _SEAL_SHRINK | _SEAL_GROW | _SEAL_SEAL
-        try:
-            fcntl.fcntl(self.fd, _ADD_SEALS, seals | _SEAL_FUTURE_WRITE)
-        except OSError:  # a kernel before 5.1
-            fcntl.fcntl(self.fd, _ADD_SEALS, seals)
+        if sealed:
+            _seal(self.fd)
         self.mapping.keep_descriptor(self.fd)
         self.memory = memoryview((ctypes.c_ubyte * length).from_address(self.mapping.address)).cast("B")
         self.backed = 0
@@ -117,22 +116,47 @@ class WritableSegment:
             del self.blocks[offset]
             self.extents.runs, self.emptied = runs, now
 
-    def back(self, end: int) -> None:
-        """Backs the first `end` bytes with memory. If the machine is out of memory, this raises OSError, which avoids a fatal signal later."""
+    def back(self, end: int, block: int = 0) -> None:
+        """Backs the first `end` bytes with memory. If the machine is out of memory, this raises OSError, which avoids a fatal signal later.
+
+        A file is backed by writing zeros. Other threads may be filling their blocks, so only the caller's is written, which starts at `block`.
+        """
         if end <= self.backed:
             return
-        start, end = self.backed, min(self.length, -(-end // _STEP) * _STEP)
+        if sys.platform == "linux" and self.sealed:
+            start, end = self.backed, min(self.length, -(-end // _STEP) * _STEP)
 
-        def populate(at: int, length: int) -> None:
-            os.posix_fallocate(self.fd, at, length)
-            libc.madvise(self.mapping.address + at, length, MADV_POPULATE_WRITE)  # only saves time
+            def populate(at: int, length: int) -> None:
+                os.posix_fallocate(self.fd, at, length)
+                libc.madvise(self.mapping.address + at, length, MADV_POPULATE_WRITE)  # only saves time
 
-        split(start, end - start, populate)
+            split(start, end - start, populate)
+        else:
+            start, end = max(self.backed, block), -(-end // PAGE) * PAGE
+            zeros = memoryview(bytes(_STEP))
+            while start < end:
+                start += os.pwrite(self.fd, zeros[: end - start], start)
         self.backed = max(self.backed, end)
         # One large value fills the segment, so no other thread uses the descriptor.
         if self.backed == self.length and not self.extents.runs[0] and len(self.blocks) == 1:
             fd, self.fd = self.fd, -1  # the node has its own descriptor, and many large values must not exhaust this process's limit
             os.close(fd)
+
+
+def _seal(fd: int) -> None:
+    seals = _SEAL_SHRINK | _SEAL_GROW | _SEAL_SEAL
+    try:
+        fcntl.fcntl(fd, _ADD_SEALS, seals | _SEAL_FUTURE_WRITE)
+    except OSError:  # a kernel before 5.1
+        fcntl.fcntl(fd, _ADD_SEALS, seals)
+
+
+def _unnamed_file(name: str) -> int:
+    """Creates a file in the temporary directory, and removes its name. Raises OSError."""
+    path = os.path.join(os.environ.get("TMPDIR") or "/tmp", f"{name}-{os.urandom(8).hex()}")
+    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+    os.unlink(path)
+    return fd
 
 
 def _memfd(name: str) -> int:

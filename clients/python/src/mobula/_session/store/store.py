@@ -154,7 +154,7 @@ class Store:
             self._place(claim)
             segment, offset = claim.place or (None, 0)
             assert segment is not None
-            segment.back(offset + size)
+            segment.back(offset + size, offset)
             write_stored(packed, segment.memory[offset : offset + size], segment.mapping.address + offset)
             block = value_pb2.Block(segment=segment.id, offset=offset, size=size)
             return value_pb2.Value(format=packed.format, refs=b"".join(packed.refs), block=block).SerializeToString()  # type: ignore[arg-type]
@@ -253,7 +253,7 @@ class Store:
             raise StoreFull(grant.error.SerializeToString())
         session = self._session
         try:
-            segment = WritableSegment(grant.segment, grant.bytes)
+            segment = WritableSegment(grant.segment, grant.bytes, sealed=not self._session.portable)
             with session.lock:
                 session.check()
                 payload = session_pb2.Segment(segment=segment.id, size=segment.length).SerializeToString()
@@ -322,7 +322,7 @@ class Store:
         fd, own = files[0], self._writable.get(number)
         mapping = None if own is None else own.mapping
         if fd >= 0 and mapping is None:
-            check(fd, length, sealed=not announced.file)
+            check(fd, length, sealed=not (announced.file or self._session.portable))
             try:
                 mapping = Mapping(fd, length, mmap.PROT_READ)
                 if not announced.file:

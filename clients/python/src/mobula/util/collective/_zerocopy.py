@@ -8,6 +8,11 @@ import errno
 import fcntl
 import os
 import socket
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from mobula._platform import LINUX
 
 SMALLEST_BYTES = 64 << 10
 """Less than this is copied, which takes one system call instead of two."""
@@ -25,7 +30,12 @@ class ZeroCopySender:
         self._connection = connection
         self._pipe: tuple[int, int] | None = None
         self._queued = 0  # the bytes that are in the pipe, and not yet in the socket
-        with contextlib.suppress(AttributeError):  # The system is not Linux.
+        self._splice: Callable[..., int]
+        self._vmsplice: Any
+        self._nonblocking = 0
+        if sys.platform != "linux" or not LINUX:
+            return
+        with contextlib.suppress(AttributeError):  # This Python or its C library is too old.
             self._vmsplice = ctypes.CDLL(None, use_errno=True).vmsplice
             self._vmsplice.argtypes = ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t, ctypes.c_uint
             self._vmsplice.restype = ctypes.c_ssize_t
