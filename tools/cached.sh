@@ -7,6 +7,10 @@
 set -euo pipefail
 name=$1 pins=$2 command=$3
 
+# macOS has neither sha256sum nor flock, but it has Perl.
+command -v sha256sum >/dev/null || sha256sum() { shasum -a 256; }
+command -v flock >/dev/null || flock() { perl -e 'flock STDIN, 2 or die $!' <&"$1"; }
+
 key=$(printf '%s\n' "$(uname -sm)" "$pins" "$command" | sha256sum)
 prefix=${XDG_CACHE_HOME:-$HOME/.cache}/mobula-build/tools/$name-${key:0:16}
 mkdir -p "${prefix%/*}" .bin

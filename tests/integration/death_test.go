@@ -203,7 +203,7 @@ func awaitGuard(t *testing.T, node int) {
 	t.Helper()
 	wait.Until(t, "the node has a guard", func() bool {
 		return slices.ContainsFunc(harness.Children(node), func(pid int) bool {
-			name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+			name, err := os.ReadFile(fmt.Sprintf(harness.Proc()+"/%d/comm", pid))
 			return err == nil && string(name) == "mobula:guard\n"
 		})
 	})

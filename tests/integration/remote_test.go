@@ -108,7 +108,7 @@ func checkLargeValues(ctx context.Context, t *testing.T, proxy *cutproxy.Proxy) 
 	if !bytes.Equal(harness.Get(t, echo), value) {
 		t.Error("after an outage, a large value comes back changed")
 	}
-	if maps, err := os.ReadFile("/proc/self/maps"); err != nil || bytes.Contains(maps, []byte("memfd:")) {
+	if maps, err := os.ReadFile(harness.Proc() + "/self/maps"); err != nil || bytes.Contains(maps, []byte("memfd:")) {
 		t.Errorf("a remote driver has mapped shared memory (%v):\n%s", err, maps)
 	}
 }

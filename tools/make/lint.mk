@@ -20,7 +20,7 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 	@tools/buf-breaking.sh "$(PROTO_BASE)"
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/slurm examples tests/bench tests/languages \
+PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \
   tools/api tools/docs tools/release tools/stages services/dashboard/web/test/programs
 
 .PHONY: python-lint

@@ -98,6 +98,38 @@ remote-test-typescript: python typescript go-actors cutproxy ## Do the same for 
 	  $(NODE_TEST) $(NODE_OFFLINE) node build/test/remote-suite.js $$network; \
 	done
 
+.PHONY: portable-test
+portable-test: $(addprefix portable-test-,python libraries go typescript) macos-check ## Run the tests of all three languages on the back end for macOS, without Linux's own features.
+
+PORTABLE_BINARY = "$(CURDIR)/bin/portable/mobula"
+WITHOUT_LINUX = MOBULA_BINARY=$(PORTABLE_BINARY) "$(CURDIR)/tests/portable/without_linux.py"
+portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH=tests/portable $(WITHOUT_LINUX)) -p on_portable $(PARALLEL)
+
+.PHONY: portable-test-python
+portable-test-python: python typescript portable-build ## Run the Python tests in that way. not_portable.py lists the tests that are left out.
+	@$(call portable-pytest,.venv) $(SHORT_CORE)
+
+.PHONY: portable-test-libraries
+portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.
+	@$(call portable-pytest,.venv-libraries) $(addprefix tests/libraries/,data/test_data_running.py serve/test_serve_http.py \
+	  $(foreach library,rl train tune,$(library)/test_$(library)_acceptance.py))
+
+.PHONY: portable-test-go
+portable-test-go: $(GO_TEST_NEEDS) portable-build ## Do the same for Go. tests/integration/testdata/not-portable.txt lists the tests that are left out.
+	@skip=$$(awk '/^Test/ { print $$1 }' tests/integration/testdata/not-portable.txt | paste -sd'|'); \
+	$(subst gotestsum,MOBULA_TEST_BINARY=$(PORTABLE_BINARY) $(WITHOUT_LINUX) gotestsum,$(GO_TEST)) -short -skip "^($$skip)$$" \
+	  ./tests/integration ./clients/go/mobula ./internal/segment ./internal/wire ./nodemanager/workerpool
+
+.PHONY: portable-test-typescript
+portable-test-typescript: python typescript portable-build ## Do the same for TypeScript.
+	@go build -tags portable -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
+	@$(NODE_TEST) $(NODE_OFFLINE) $(WITHOUT_LINUX) npm --prefix clients/typescript run --silent test
+
+.PHONY: macos-check
+macos-check: python ## Vet the Go code, and check the types of the Python client, as they are on macOS.
+	@GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 $(FAST_GO) go vet ./...
+	@cd clients/python && ../../.venv/bin/mypy --platform darwin --cache-dir ../../.bin/mypy-darwin
+
 .PHONY: kubernetes-test
 kubernetes-test: override IMAGE := mobula:dev
 kubernetes-test: image ## Run the image on a real Kubernetes with KubeRay, in namespaces of its own. It needs root and micromamba.

@@ -110,6 +110,14 @@ install-test: python ## Run the conformance suite against the wheel in a plain e
 conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
 	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/test_first_program.py tests/test_lazy_annotations.py tests/test_locks.py tests/test_zygote.py
 
+.PHONY: portable-build
+portable-build:
+	@$(FAST_GO) $(GO_BUILD) -tags portable -ldflags '-s -w -X main.version=$(VERSION)' -o bin/portable/ ./cmd/mobula ./examples/hello
+
+.PHONY: portable-smoke-test
+portable-smoke-test: python typescript portable-build ## Run the first programs of all three languages on the back end for macOS, without Linux's own features.
+	@cd tests/portable && $(ALONE) $(NODE_OFFLINE) ../../.venv/bin/python $(PYTEST) -p no:asyncio
+
 .PHONY: libraries-test
 libraries-test: python .venv-libraries/built .bin/minio.built ## Run the tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.
 	@$(call pytest-in,.venv-libraries) $(PARALLEL) tests/libraries

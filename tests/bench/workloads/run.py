@@ -22,6 +22,8 @@ from rounds import Figures, measure, table  # noqa: E402
 
 DASK = "distributed==2026.8.0"
 SYSTEMS = {"mobula": "Mobula", "ray": "Ray 2.60", "dask": "Dask", "frisky": "Frisky", "multiprocessing": "`multiprocessing`", "go": "Mobula, in Go"}
+DEFAULT_SYSTEMS = list(SYSTEMS)
+SYSTEMS["portable"] = "Mobula, portable"
 README_SYSTEMS = ["mobula", "ray", "multiprocessing"]
 WORKLOADS = {
     "empty": "5,000 empty tasks",
@@ -54,6 +56,9 @@ def command(system: str, options: argparse.Namespace) -> list[str]:
         program = ROOT / "bin" / "workloads"
         subprocess.run(["go", "build", "-o", str(program), "."], cwd=HERE, check=True)
         return [str(program)]
+    if system == "portable":
+        subprocess.run(["make", "portable-build"], cwd=ROOT, stdout=sys.stderr, check=True)
+        return ["env", "MOBULA_PORTABLE=1", f"MOBULA_BINARY={ROOT}/bin/portable/mobula", *command("mobula", options)]
     python = sys.executable
     if system == "ray":
         python = options.ray_python or install(ROOT / ".venv-ray", RAY, "numpy")
@@ -102,6 +107,10 @@ def goals(results: Results) -> str:
         if seconds is not None and ("mobula", workload) in results:
             ratio = seconds / results["mobula", workload]["seconds"]
             rows.append([WORKLOADS[workload], SYSTEMS.get(other, "the ideal"), f"{ratio:.2f}", f"{least:g}", "yes" if ratio >= least else "**no**"])
+    for workload, text in WORKLOADS.items():
+        if ("portable", workload) in results and ("ray", workload) in results:
+            ratio = results["ray", workload]["seconds"] / results["portable", workload]["seconds"]
+            rows.append([f"{text}, portable", SYSTEMS["ray"], f"{ratio:.2f}", "1", "yes" if ratio > 1 else "**no**"])
     return table(["Workload", "Compared with", "Ratio of speeds", "Goal", "Holds"], rows)
 
 
@@ -122,7 +131,7 @@ def main() -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--readme", action="store_true", help="print only the table of the README")
-    parser.add_argument("--on", action="extend", nargs="+", choices=SYSTEMS, help="the systems (default: all)")
+    parser.add_argument("--on", action="extend", nargs="+", choices=SYSTEMS, help="the systems (default: all but portable, the back end for macOS)")
     parser.add_argument("--only", action="extend", nargs="+", choices=[*WORKLOADS, *SWEEPS], help="the workloads (default: all)")
     parser.add_argument("--rounds", type=int, default=3, help="how often each system but Dask runs (default: 3)")
     parser.add_argument("--slow-rounds", type=int, default=1, help="how often Dask runs (default: 1)")
@@ -132,7 +141,7 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.rounds, options.slow_rounds) < 1:
         parser.error("each system needs at least one round")
-    systems = options.on or (README_SYSTEMS if options.readme else list(SYSTEMS))
+    systems = options.on or (README_SYSTEMS if options.readme else DEFAULT_SYSTEMS)
     workloads = options.only or (README_WORKLOADS if options.readme else [*WORKLOADS, *SWEEPS])
     results = measure_all(systems, workloads, options)
     print(times(results, systems, workloads))

@@ -1,5 +1,3 @@
-//go:build !portable
-
 package harness
 
 import (
@@ -18,7 +16,7 @@ import (
 
 // pids lists the processes of the machine.
 func pids() []int {
-	entries, err := os.ReadDir("/proc")
+	entries, err := os.ReadDir(Proc())
 	if err != nil {
 		return nil
 	}
@@ -33,7 +31,7 @@ func pids() []int {
 
 // stat returns a process's state and parent; ok is false when it has gone.
 func stat(pid int) (state byte, parent int, ok bool) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	b, err := os.ReadFile(fmt.Sprintf(Proc()+"/%d/stat", pid))
 	if err != nil {
 		return 0, 0, false
 	}
@@ -59,7 +57,7 @@ func Stop(t *testing.T, pid int) {
 		t.Fatalf("stop process %d: %v", pid, err)
 	}
 	wait.Until(t, fmt.Sprintf("process %d is stopped", pid), func() bool {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		threads, err := filepath.Glob(fmt.Sprintf(Proc()+"/%d/task/*/stat", pid))
 		return err == nil && !slices.ContainsFunc(threads, func(path string) bool {
 			b, err := os.ReadFile(path)
 			return err == nil && !bytes.Contains(b, []byte(") T "))
@@ -88,18 +86,18 @@ func Descendants(pid int) []int {
 func marked(mark string) []int {
 	want := []byte(envMark + "=" + mark + "\x00")
 	return slices.DeleteFunc(pids(), func(pid int) bool {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
+		b, err := os.ReadFile(fmt.Sprintf(Proc()+"/%d/environ", pid))
 		return err != nil || !bytes.Contains(b, want) || !Alive(pid)
 	})
 }
 
 // command is what a process runs, for people.
 func command(pid int) string {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	b, err := os.ReadFile(fmt.Sprintf(Proc()+"/%d/cmdline", pid))
 	if err != nil {
 		return "gone"
 	}
-	role, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // a process that has gone has none
+	role, _ := os.ReadFile(fmt.Sprintf(Proc()+"/%d/environ", pid)) // a process that has gone has none
 	for kv := range bytes.SplitSeq(role, []byte{0}) {
 		if bytes.HasPrefix(kv, []byte("MOBULA_")) && !bytes.HasPrefix(kv, []byte("MOBULA_HARNESS")) {
 			b = append(append(b, ' '), kv...)
@@ -111,13 +109,13 @@ func command(pid int) string {
 // descriptors lists what this process has open, without what the Go runtime opens once and keeps.
 func descriptors(t *testing.T) []string {
 	t.Helper()
-	entries, err := os.ReadDir("/proc/self/fd")
+	entries, err := os.ReadDir(Proc() + "/self/fd")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var open []string
 	for _, e := range entries {
-		to, err := os.Readlink("/proc/self/fd/" + e.Name())
+		to, err := os.Readlink(Proc() + "/self/fd/" + e.Name())
 		if err != nil {
 			continue // the listing's own
 		}
