@@ -86,6 +86,7 @@ nav:
       - Overview: index.md
       - start/install.md
       - start/install-release.md
+      - start/macos.md
       - start/first-program.md
       - start/ray-program.md
       - switch.md
