@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,13 @@ def test_the_first_program_runs(tmp_path: Path, language: str, interpreter: str,
 def test_the_first_go_program_runs() -> None:
     done = run(BINARY.with_name("hello"))
     assert (done.returncode, done.stdout) == (0, "25\n"), done.stderr
+
+
+def test_the_report_of_the_dashboard_is_written(tmp_path: Path) -> None:
+    script = '"$0" up --detach --dir "$1" && export MOBULA_ADDRESS="$1" && "$2" && "$0" report --output report.html && "$0" down'
+    with tempfile.TemporaryDirectory() as directory:
+        done = run("sh", "-c", script, BINARY, directory, BINARY.with_name("hello"), cwd=tmp_path)
+    assert done.returncode == 0 and (tmp_path / "report.html").stat().st_size, done.stderr
 
 
 def test_doctor_says_that_a_node_serves_one_machine() -> None:

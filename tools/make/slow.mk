@@ -99,15 +99,14 @@ remote-test-typescript: python typescript go-actors cutproxy ## Do the same for 
 	done
 
 .PHONY: portable-test
-portable-test: $(addprefix portable-test-,python libraries go typescript) macos-check ## Run the tests of all three languages on the back end for macOS, without Linux's own features.
+portable-test: $(addprefix portable-test-,python-1 python-2 libraries go typescript) macos-check ## Run the tests of all three languages on the back end for macOS, without Linux's own features.
 
 PORTABLE_BINARY = "$(CURDIR)/bin/portable/mobula"
 WITHOUT_LINUX = MOBULA_BINARY=$(PORTABLE_BINARY) "$(CURDIR)/tests/portable/without_linux.py"
 portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH=tests/portable $(WITHOUT_LINUX)) -p on_portable $(PARALLEL)
 
-.PHONY: portable-test-python
-portable-test-python: python typescript portable-build ## Run the Python tests in that way. not_portable.py lists the tests that are left out.
-	@$(call portable-pytest,.venv) $(SHORT_CORE)
+portable-test-python-%: python typescript portable-build ## Run half of the Python tests in that way. % is 1 or 2. not_portable.py lists the tests that are left out.
+	@$(call portable-pytest,.venv) $(SHORT_CORE) --half $*
 
 .PHONY: portable-test-libraries
 portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.

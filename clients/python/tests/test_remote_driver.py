@@ -151,7 +151,7 @@ def test_a_copy_is_reused_while_it_has_a_view_and_a_timeout_includes_the_downloa
         await_downloads()
         relay.send_signal(signal.SIGSTOP)
         try:
-            os.waitid(os.P_PID, relay.pid, os.WSTOPPED)
+            os.waitpid(relay.pid, os.WUNTRACED)
             assert numpy.shares_memory(mobula.get(ref, timeout=0.01), view)
             del view
             gc.collect()

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 from support.eventually import eventually
+from support.proc import PROC
 
 import mobula
 from mobula._session.process import session
@@ -143,12 +144,12 @@ _KEPT = {"objects": 9, "actors": 1}
 
 
 def _descriptors(pid: int) -> int:
-    return len(os.listdir(f"/proc/{pid}/fd"))
+    return len(os.listdir(f"{PROC}/{pid}/fd"))
 
 
 def _kilobytes(pid: int) -> int:
     with contextlib.suppress(OSError):
-        for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
+        for line in Path(f"{PROC}/{pid}/smaps_rollup").read_text().splitlines():
             if line.startswith("Private_Dirty:"):
                 return int(line.split()[1])
     return 0

@@ -224,14 +224,15 @@ def test_an_entrypoint_runs_where_its_resources_are_and_holds_them(cluster: tupl
     assert finish(client, waiting).status == JobStatus.SUCCEEDED
 
 
-def test_a_stop_signals_all_processes_and_kills_those_that_ignore_it(cluster: tuple[Node, Node]) -> None:
+@pytest.mark.parametrize("launcher", ["setsid", "env"])
+def test_a_stop_signals_all_processes_and_kills_those_that_ignore_it(launcher: str, cluster: tuple[Node, Node]) -> None:
     owner, other = map(client_of, cluster)
     polite = owner.submit_job(
         entrypoint="""sh -c 'trap "echo cleaned up; exit 0" INT; echo ready; while :; do sleep 0.1; done'; exit 0""",
         runtime_env={"env_vars": {"RAY_JOB_STOP_SIGNAL": "SIGINT", "RAY_JOB_STOP_WAIT_TIME_S": "600"}},
     )
     stubborn = owner.submit_job(
-        entrypoint=f"trap '' TERM; (setsid {FOREVER} & echo $! $$); {FOREVER}", runtime_env={"env_vars": {"RAY_JOB_STOP_WAIT_TIME_S": "0.1"}}
+        entrypoint=f"trap '' TERM; ({launcher} {FOREVER} & echo $! $$); {FOREVER}", runtime_env={"env_vars": {"RAY_JOB_STOP_WAIT_TIME_S": "0.1"}}
     )
     pids = first_line(other, stubborn).split()
     assert first_line(other, polite) == "ready"
@@ -242,8 +243,9 @@ def test_a_stop_signals_all_processes_and_kills_those_that_ignore_it(cluster: tu
     assert all(map(is_gone, pids))
 
 
-def test_what_an_entrypoint_leaves_running_is_killed(client: JobSubmissionClient) -> None:
-    assert is_gone(output_of(client, f"setsid {FOREVER} & echo $!").strip())
+@pytest.mark.parametrize("launcher", ["setsid", "env"])
+def test_what_an_entrypoint_leaves_running_is_killed(launcher: str, client: JobSubmissionClient) -> None:
+    assert is_gone(output_of(client, f"{launcher} {FOREVER} & echo $!").strip())
 
 
 def test_a_submission_fails_when_its_supervisor_is_killed(client: JobSubmissionClient) -> None:

@@ -9,6 +9,7 @@ from mobula.job_submission import JobDetails, JobStatus, JobSubmissionClient
 
 from .eventually import eventually
 from .nodes import Node
+from .proc import PROC
 
 
 def client_of(node: Node) -> JobSubmissionClient:

@@ -62,8 +62,9 @@ func (c command) start(ctx context.Context) (*processTree, error) {
 		return nil, err
 	}
 	t := &processTree{command: c, pid: process.Pid, exited: make(chan struct{}), gone: make(chan struct{})}
+	err = killWithSupervisor(t)
 	go t.reap()
-	return t, process.Release()
+	return t, errors.Join(err, process.Release())
 }
 
 // run runs the command, and returns its exit code.

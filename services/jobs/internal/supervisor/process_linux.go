@@ -55,3 +55,6 @@ func signalDescendants(leader int, signal syscall.Signal) {
 		queue = append(queue, children[queue[0]]...)
 	}
 }
+
+// killWithSupervisor does nothing, because the node finds the orphans of a supervisor by their marks.
+func killWithSupervisor(*processTree) error { return nil }
