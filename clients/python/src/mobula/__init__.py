@@ -28,6 +28,7 @@ from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator, ObjectRefGenerator
 from mobula._calls.typescript import typescript_actor, typescript_function
 from mobula._program.cluster import available_resources, cluster_resources, nodes, timeline
+from mobula._program.connection_state import ConnectionState, connection_state, watch_connection
 from mobula._program.context import get_gpu_ids, get_runtime_context
 from mobula._program.init import Context, init, is_initialized, shutdown
 from mobula._version import __version__
@@ -48,6 +49,7 @@ __all__ = [
     "ActorHandle",
     "ActorID",
     "ActorMethod",
+    "ConnectionState",
     "Context",
     "DynamicObjectRefGenerator",
     "JobID",
@@ -63,6 +65,7 @@ __all__ = [
     "available_resources",
     "cancel",
     "cluster_resources",
+    "connection_state",
     "dag",
     "exceptions",
     "exit_actor",
@@ -88,6 +91,7 @@ __all__ = [
     "typescript_function",
     "util",
     "wait",
+    "watch_connection",
 ]
 
 _moved.install()

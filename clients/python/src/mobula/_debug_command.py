@@ -45,7 +45,7 @@ def main() -> int:
 
 
 def _debug_task(address: str, prefix: str, only_list: bool) -> int:
-    mobula.init(chosen_address(address or None) or "auto", namespace=NAMESPACE, log_to_driver=False)
+    mobula.init(chosen_address(address or None) or "auto", namespace=NAMESPACE, log_to_driver=False, reconnect=False)
     paused = [p for p in list_paused() if p.task.startswith(prefix)]
     if only_list:
         _print_list(paused)

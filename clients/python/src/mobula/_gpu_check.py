@@ -160,7 +160,7 @@ def _check(seconds: float) -> None:
 def main(seconds: float, address: str) -> None:
     """Runs the checks. ``seconds`` limits each step. The actors stop with the job."""
     try:
-        mobula.init(address or None, log_to_driver=False)
+        mobula.init(address or None, log_to_driver=False, reconnect=False)
         _check(seconds)
     except CheckFailed as e:
         _report("error", *e.args)

@@ -312,7 +312,7 @@ def _settings(arguments: Mapping[str, Any]) -> dict[str, object]:
 
 
 def _connected_to(node: ClusterNode) -> bool:
-    return bool(mobula.is_initialized()) and this_process.info.get("node_id") == node.node_id
+    return mobula.connection_state() != "closed" and this_process.info.get("node_id") == node.node_id
 
 
 def list_nodes(directory: str) -> list[dict[str, Any]]:

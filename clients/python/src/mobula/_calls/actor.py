@@ -11,7 +11,7 @@ from mobula._calls.bind import bind_class
 from mobula._calls.call import ACTOR, INLINE_MAX, ISOLATED, NAME_MAX, PYTHON, Call, call_site, full_name, put_large
 from mobula._calls.code import Code
 from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe
-from mobula._calls.handle import ActorHandle, check_namespace, get_actor, held_handle
+from mobula._calls.handle import ActorHandle, check_namespace, get_actor
 from mobula._calls.options import MAX_CONCURRENCY_ASYNC, UNITS, captured, check_actor, check_fits, clamp, fill_common
 from mobula._calls.refs import INDEX_0
 from mobula._calls.signature import signature_of
@@ -116,10 +116,11 @@ class ActorClass(Generic[T]):
         self._constructor.check(args, kwargs)
         s = session()
         description = self._describe()
-        if self._template is None or self._template[0] is not s:
+        known = self._template
+        if known is None or known[0] is not s:
             self._code.find_imports(self._class, args, kwargs)
-            self._template = (s, self._register(s, description))
-        template = self._template[1] if process.capture is None else self._register(s, description, process.capture)
+            known = self._template = (s, self._register(s, description))
+        template = known[1] if process.capture is None else self._register(s, description, process.capture)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
         if packed.size > INLINE_MAX:
             args, kwargs = put_large(s, args, kwargs, False)
@@ -336,7 +337,10 @@ class ForeignActorClass:
             self._call = call = Call(s, registered, self._constructor_name, 1, portable=True)
         made = call.submit(args, kwargs)
         s.failures.handled((made._id,))  # method calls report a failed creation
-        handle = held_handle(made._id, cls, options.get("max_task_retries") or 0, options.get("max_pending_calls") or -1)
+        s.hold(made._id)
+        handle: ActorHandle[Any] = ActorHandle(
+            made._id[:16], cls, s, retries=options.get("max_task_retries") or 0, limit=options.get("max_pending_calls") or -1
+        )
         return handle if name is None else _await_name(handle, s, name, namespace, bool(options.get("get_if_exists")))
 
     def options(self, **options: Unpack[typed.ActorOptions]) -> ForeignActorClass:

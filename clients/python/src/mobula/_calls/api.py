@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, overload
 from mobula import _values, exceptions
 from mobula._calls.call import call_site
 from mobula._calls.handle import ActorHandle
-from mobula._calls.refs import ObjectRef
+from mobula._calls.refs import ObjectRef, unpack_in, value_of
 from mobula._calls.streams import ObjectRefGenerator
-from mobula._session.process import check_running, process, session
+from mobula._session.process import check_running, process, session, successor
 from mobula._wire.hot import has_ids, ref_ids, unique_ids
 
 if TYPE_CHECKING:
@@ -25,14 +25,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Ref = TypeVar("Ref", bound=ObjectRef[Any])
 Waitable: TypeAlias = ObjectRef[Any] | ObjectRefGenerator[Any]
-
-
-def _value(stored: Any) -> Any:
-    """Unpacks a value that has arrived. If it is an error, raises it."""
-    value = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
-    if stored.format == _values.ERROR:
-        raise value  # type: ignore[misc]
-    return value
 
 
 @overload
@@ -57,7 +49,7 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
                 _check_session(s)
             if process.worker is not None:
                 _warn_in_loop()
-            value = _value(s.get_one(object_refs._id, timeout))
+            value = value_of(s.get_one(object_refs._id, timeout), s)
             return value if object_refs._read is None else object_refs._read(value)
         if not isinstance(object_refs, list):
             return _get_other(object_refs, timeout)
@@ -74,6 +66,8 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
                     raise TypeError(f"Attempting to call `get` on the value {ref}, which is not an ray.ObjectRef.")
             ids = [ref._id for ref in object_refs]
         s = object_refs[0]._session
+        if (process.session is not s or s.adoptions is not None) and any(ref._session is not s for ref in object_refs):
+            return _get_each(object_refs, timeout)
         if s is not process.session:
             _check_session(s)
         if process.worker is not None:
@@ -93,11 +87,11 @@ def _get_list(s: Session, ids: list[bytes], timeout: float | None) -> list[Any]:
     values: list[Any] = []
 
     def unpack(stored: list[Stored]) -> None:
-        values.extend(_values.unpack_all(stored[len(values) :]))
+        values.extend(unpack_in(s, _values.unpack_all, stored[len(values) :]))
 
     stored = s.get(ids, timeout, meanwhile=unpack if timeout is None else None)
     if stored[-1].format == _values.ERROR:
-        _value(stored[-1])
+        value_of(stored[-1], s)
     unpack(stored)
     return values
 
@@ -106,6 +100,10 @@ def _check_session(s: Any) -> None:
     """Rejects a ref of a session that has ended, because its object is gone."""
     check_running()
     if getattr(s, "closed", True):
+        if successor(s) is not s:
+            from mobula._values import errors
+
+            raise errors.from_error_value(s.why())
         raise exceptions.SessionClosedError("the ref belongs to a session that has ended, so its object is gone. Create the object again.")
 
 
@@ -119,13 +117,13 @@ def _get_other(x: Any, timeout: float | None) -> Any:
 
 
 def _get_each(xs: list[Any], timeout: float | None) -> list[Any]:
-    """Gets objects that behave like refs, such as the results of compiled graphs."""
+    """Gets refs of several sessions, or objects that behave like refs, such as the results of compiled graphs."""
     if timeout is None:
-        return [x._mobula_get(None) for x in xs]
+        return [get(x) for x in xs]
     import time
 
     deadline = time.monotonic() + timeout
-    return [x._mobula_get(max(0.0, deadline - time.monotonic())) for x in xs]
+    return [get(x, timeout=max(0.0, deadline - time.monotonic())) for x in xs]
 
 
 def _warn_in_loop() -> None:
@@ -162,6 +160,7 @@ def put(value: T, *, portable: bool = False, _owner: Any = None, _tensor_transpo
     return ObjectRef(s.put(packed, call_site=call_site(s, sys._getframe(1))), s)
 
 
+_POLL_SECONDS = 0.002
 _FEW = 16
 _WAITED_MAX = 100_000
 """The most ids that are cached from one wait to the next."""
@@ -216,7 +215,10 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
         raise ValueError(f"Invalid number of objects to return {num_returns}.")
     if num_returns > len(ray_waitables):
         raise ValueError("num_returns cannot be greater than the number of ray_waitables provided to ray.wait.")
-    if streams:
+    sessions = set(map(_session_of, ray_waitables)) if s.adoptions is not None else ()
+    if any(successor(each) is not each for each in sessions):
+        ready = _wait_across_sessions(ray_waitables, num_returns, timeout)
+    elif streams:
         ready = _wait_streams(s, ray_waitables, num_returns, timeout)
     else:
         chosen = s.waits.first(ids, num_returns, timeout)
@@ -236,6 +238,25 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
     for x, is_ready in zip(ray_waitables, ready, strict=True):
         (done if is_ready and len(done) < num_returns else rest).append(x)
     return done, rest
+
+
+def _session_of(waitable: Waitable) -> Session:
+    return (waitable._generator_ref if isinstance(waitable, ObjectRefGenerator) else waitable)._session
+
+
+def _wait_across_sessions(waitables: Sequence[Waitable], count: int, timeout: float | None) -> list[bool]:
+    """Waits for refs and streams of which some belong to an earlier session. It polls, because a thread can wait in only one session."""
+    import time
+
+    deadline = float("inf") if timeout is None else time.monotonic() + timeout
+    groups: dict[Session, list[Waitable]] = {}
+    for x in waitables:
+        groups.setdefault(_session_of(x), []).append(x)
+    while True:
+        ready = {x for s, group in groups.items() for x, is_ready in zip(group, _wait_streams(s, group, len(group), 0), strict=True) if is_ready}
+        if len(ready) >= count or time.monotonic() >= deadline:
+            return [x in ready for x in waitables]
+        time.sleep(_POLL_SECONDS)
 
 
 def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: float | None) -> list[bool]:
@@ -268,7 +289,8 @@ def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = Tru
         raise TypeError(f"ray.cancel() only supported for object refs. For actors, try ray.kill(). Got: {type(ray_waitable)}.")
     if force and ray_waitable._method:
         raise ValueError("force=True is not supported for actor tasks.")
-    session().cancel(ray_waitable._id, force=force, recursive=recursive)
+    s, own = session(), ray_waitable._session
+    (s if successor(own) is own else own).cancel(ray_waitable._id, force=force, recursive=recursive)
 
 
 class _StubActor(Protocol):
@@ -289,12 +311,16 @@ def kill(actor: ActorHandle[Any] | type[Actor] | _StubActor, *, no_restart: bool
     if not isinstance(actor, ActorHandle):
         raise ValueError(f"ray.kill() only supported for actors. For tasks, try ray.cancel(). Got: {type(actor)}.")
     hold = actor._mobula_hold
-    if hold is not None and hold._session is not s:
+    if s.adoptions is not None:
+        s.adoptions.adopt(actor)
+    if hold is not None and hold._session is not s and successor(hold._session) is not successor(s):
         from mobula.exceptions import ActorHandleNotFoundError
 
         raise ActorHandleNotFoundError(
             "ActorHandle objects are not valid across Ray sessions. The actor handle was created in an earlier session, which was ended by "
             "ray.shutdown(). Please create a new actor handle in the current session."
         )
+    if s.reconnects and s.lost:
+        s.check()  # A detached actor outlives the session, so the caller must know that it was not killed.
     s.kill_actor(actor._mobula_id, no_restart=no_restart)
     s.flush()

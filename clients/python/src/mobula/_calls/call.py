@@ -106,12 +106,14 @@ class Call:
         plain = self.field and not kwargs and process.tracer is None and (task is None or not (task.execute.traceparent or task.execute.baggage))
         if plain and (encoded := encode_arguments(args, ObjectRef) if args else _no_arguments):
             frame = sys._getframe(2)
-            known = _sites.numbers.get((id(frame.f_code), frame.f_lasti))
-            site = known[2] if known is not None and _sites.session is s else _site_field(call_site(s, frame))
+            known = s.registry.sites.get((id(frame.f_code), frame.f_lasti))
+            site = known[2] if known is not None else _site_field(call_site(s, frame))
             fields = self.field + encoded[0] + site
             if task is not None:
                 fields += tags.SUBMIT_PARENT + varint(task.handle)
             if encoded[1]:
+                if s.adoptions is not None:
+                    s.adoptions.adopt(args)
                 s.failures.handled([x._id for x in args if type(x) is ObjectRef])
             if actor_id:
                 return ObjectRef(s.submit_plain(fields + _ACTOR_ID + actor_id), s, True)
@@ -204,34 +206,18 @@ def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> 
     return tuple(map(put, args)), {k: put(v) for k, v in kwargs.items()}
 
 
-class _Sites:
-    """The numbers of the call sites from which this process has submitted, for one session."""
-
-    __slots__ = ("numbers", "session")
-
-    def __init__(self) -> None:
-        self.session: Session | None = None
-        # Keyed by the id of the code object and the instruction. The code object is kept alive, so that its id is not reused.
-        self.numbers: dict[tuple[int, int], tuple[int, CodeType, bytes]] = {}
-
-
-_sites = _Sites()
-
-
 def call_site(s: Session, frame: Any) -> int:
     """Returns the number of a frame's current call site."""
-    if _sites.session is not s:
-        _sites.numbers = {}
-        _sites.session = s
+    sites = s.registry.sites
     code = frame.f_code
     key = (id(code), frame.f_lasti)
-    known = _sites.numbers.get(key)
+    known = sites.get(key)
     if known is not None:
         return known[0]
-    if len(_sites.numbers) >= _SITES_MAX:
+    if len(sites) >= _SITES_MAX:
         return 0
     number = s.registry.call_site(f"{code.co_filename}:{frame.f_lineno}")
-    _sites.numbers[key] = (number, code, _site_field(number))
+    sites[key] = (number, code, _site_field(number))  # The code is kept alive, so that its id is not reused.
     return number
 
 

@@ -63,10 +63,9 @@ class Code:
     node and the workers forget the function.
     """
 
-    __slots__ = ("_definition", "_names", "_recent", "_session", "imports")
+    __slots__ = ("_definition", "_names", "_recent", "imports")
 
     def __init__(self) -> None:
-        self._session: Session | None = None
         self._definition: ObjectRef[Any] | None = None
         self.imports: tuple[str, ...] | None = None  # the slow packages that its workers need; None before the first call
         self._recent: dict[bytes, Template] = {}
@@ -90,9 +89,9 @@ class Code:
     def register(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
         """Registers the template with the code of ``thing``, and returns it."""
         definition = self._definition
-        if definition is None or self._session is not s:
+        if definition is None or definition._session is not s:
             definition = definitions.put(s, thing, name)
-            self._definition, self._session, self._recent = definition, s, {}
+            self._definition, self._recent = definition, {}
         template.definition = definition._id
         chosen = _slow_imports().chosen(template.options)
         if imports := self.imports if chosen is None else chosen:

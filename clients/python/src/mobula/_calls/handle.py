@@ -12,7 +12,7 @@ from mobula._calls.call import METHOD, PYTHON, Call, fitting_name, set_returns
 from mobula._calls.describe import Class, CrossLanguageClass, Method, class_of_text
 from mobula._calls.ids import ActorID
 from mobula._calls.options import check_method_call, clamp, fill_retries, num_returns
-from mobula._calls.refs import INDEX_0, ObjectRef, install_ref_hooks
+from mobula._calls.refs import INDEX_0, ObjectRef, holder_of, install_ref_hooks
 from mobula._session.ask import ask
 from mobula._session.process import process, session
 
@@ -95,7 +95,7 @@ def _load_handle(number: int | bytes, text: str, retries: int, limit: int) -> Ac
 
 
 def held_handle(object_id: bytes, cls: Class, retries: int = 0, limit: int = -1) -> ActorHandle[Any]:
-    s = session()
+    s = holder_of(object_id)
     s.hold(object_id)
     return ActorHandle(bytes(object_id[:16]), cls, s, retries=retries, limit=limit)
 
@@ -138,6 +138,8 @@ class ActorMethod:
                 call = connect(m, handle)
         else:
             call = bind_call(m, handle, self._overrides)
+        if call.session.adoptions is not None:
+            call.session.adoptions.adopt(handle)
         if m.decorator is not None:
             return m.decorator(partial(_submit_checked, m, handle, call))(args, kwargs)
         if kwargs or not m.low <= len(args) <= m.high:
@@ -182,10 +184,10 @@ def _load_method(handle: ActorHandle[Any], name: str, overrides: dict[str, Any] 
 
 def connect(m: Method, handle: ActorHandle[Any]) -> Call:
     """Returns the call of a method without overrides, and caches it for the session."""
-    s = session()
-    if m.calls is None or m.calls[0] is not s:
-        m.calls = (s, {})
-    call = m.calls[1][handle._mobula_retries] = bind_call(m, handle, {})
+    call, calls = bind_call(m, handle, {}), m.calls
+    if calls is None or calls[0] is not call.session:
+        calls = m.calls = (call.session, {})
+    calls[1][handle._mobula_retries] = call
     return call
 
 
@@ -233,7 +235,10 @@ def limited(handle: ActorHandle[Any], call: Call, args: tuple[Any, ...], kwargs:
     pending = handle._mobula_pending
     assert pending is not None
     if len(pending) >= handle._mobula_limit:
-        ready = s.waits.wait([r._id for r in pending], len(pending), 0)
+        if s.adoptions is None:
+            ready = s.waits.wait([r._id for r in pending], len(pending), 0)
+        else:
+            ready = [r._session.waits.wait([r._id], 1, 0)[0] for r in pending]
         pending[:] = [r for r, done in zip(pending, ready, strict=True) if not done]
     if len(pending) >= handle._mobula_limit:
         from mobula.exceptions import PendingCallsLimitExceeded
@@ -266,9 +271,12 @@ def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
         )
 
     s = session()
-    found = ask(get_actor=session_pb2.GetActor(name=name, namespace=namespace or ""), refused=refused).actor
+    found = ask(get_actor=session_pb2.GetActor(name=name, namespace=namespace or ""), refused=refused, s=s).actor
     s.adopt(found.actor_id + INDEX_0)
-    return handle_of_template(found.actor_id, found.template, s)
+    handle = handle_of_template(found.actor_id, found.template, s)
+    if s.adoptions is not None:
+        s.adoptions.keep_order(handle)
+    return handle
 
 
 def handle_of_template(actor_id: bytes, template: task_pb2.Template, s: Session | None) -> ActorHandle[Any]:

@@ -6,6 +6,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from mobula import _values
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     import concurrent.futures
 
     from mobula._session.session import Session
+    from mobula._session.shared_types import Stored
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -40,7 +42,7 @@ class ObjectRef(Ref, Generic[T_co]):
 
     def _hold(self, id: bytes) -> Session:
         check_id(id, 20)
-        s = session()
+        s = holder_of(id)
         s.hold(id)
         return s
 
@@ -163,10 +165,38 @@ def take(ref: ObjectRef[T]) -> T:
         stored = ref._session.get_one(ref._id, 0)
     except TimeoutError:  # This process has dropped its copy since the arrival, and the node sends another.
         stored = ref._session.get((ref._id,), release_cpu=False)[0]
-    value = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
+    value: T = value_of(stored, ref._session)
+    return value if ref._read is None else ref._read(value)
+
+
+def value_of(stored: Stored, s: Session) -> Any:
+    """Unpacks a value that has arrived in a session. If it is an error, raises it."""
+    if stored.refs and s.reconnects:
+        value = unpack_in(s, _values.unpack, stored.format, stored.meta, stored.buffers, stored.refs)
+    else:
+        value = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
     if stored.format == _values.ERROR:
         raise value  # type: ignore[misc]
-    return value if ref._read is None else ref._read(value)  # type: ignore[return-value]
+    return value
+
+
+_unpacking: ContextVar[Session | None] = ContextVar("mobula_unpacking", default=None)
+
+
+def unpack_in(s: Session, unpack: Callable[..., T], *arguments: object) -> T:
+    """Calls ``unpack``. The refs that it creates belong to ``s``, even if the driver has a newer session by then."""
+    outer = _unpacking.get()
+    try:
+        _unpacking.set(s)
+        return unpack(*arguments)
+    finally:
+        _unpacking.set(outer)
+
+
+def holder_of(object_id: bytes) -> Session:
+    """Returns the session in which a new ref to an object gets its hold."""
+    s = session()
+    return s if s.adoptions is None else _unpacking.get() or s.adoptions.holder(bytes(object_id))
 
 
 class _Arrivals:
@@ -236,14 +266,14 @@ def _arrivals(loop: asyncio.AbstractEventLoop) -> _Arrivals:
 _foreign_loops: dict[int, _Arrivals] = {}
 
 
-class _CallbackThread:
-    """The thread that runs the callbacks of futures. They must not run on the thread that reads the session, because they may wait for it."""
+class CallbackThread:
+    """A thread that runs the program's callbacks. They must not run on the thread that reads the session, because they may wait for it."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
         import queue
 
         self.queue: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
-        threading.Thread(target=self._run, name="mobula-callbacks", daemon=True).start()
+        threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def _run(self) -> None:
         while True:
@@ -255,7 +285,7 @@ class _CallbackThread:
             del callback
 
 
-_callback_thread: _CallbackThread | None = None
+_callback_thread: CallbackThread | None = None
 _callback_thread_lock = Lock()
 
 
@@ -265,7 +295,7 @@ def _deliver(callback: Callable[[], None]) -> None:
     if thread is None:
         with _callback_thread_lock:
             if _callback_thread is None:
-                _callback_thread = _CallbackThread()
+                _callback_thread = CallbackThread("mobula-callbacks")
             thread = _callback_thread
     thread.queue.put(callback)
 
@@ -278,8 +308,8 @@ def _after_fork() -> None:
 
 def _many(object_ids: Sequence[bytes]) -> list[ObjectRef[Any]]:
     """Creates refs for ids that another hold currently covers."""
-    s = session()
     ids = list(object_ids)
+    s = holder_of(ids[0]) if ids else session()
     s.hold_all(ids)
     return make_refs(ObjectRef, ids, s)
 

@@ -6,22 +6,18 @@ import atexit
 import os
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from mobula._program import exit_status, ray_options
+from mobula._program.connection_state import watchers
 from mobula._program.failure import current_failure
 from mobula._session.process import check_running, process, raise_file_limit
 
 if TYPE_CHECKING:
-    import socket
     from types import TracebackType
 
-    from mobula._program.node import NodeProcess
-    from mobula._program.relay import Relay
-    from mobula._session.session import Session
-
-    _Opened = tuple[Session, NodeProcess | Relay | None, dict[str, Any]]  # the session, the process that stops with it, and its runtime environment
+    from mobula._program.dial import Opened
 
 _LAST_OUTPUT_SECONDS = 15.0
 """How long shutdown waits for the node to send the last lines of workers, and then for them to be printed. It allows for an overloaded machine."""
@@ -64,7 +60,7 @@ class Context(Mapping[str, Any]):
 
 
 def init(
-    address: str | None = None,
+    address: str | Sequence[str] | None = None,
     *,
     num_cpus: float | None = None,
     num_gpus: float | None = None,
@@ -76,6 +72,7 @@ def init(
     log_to_driver: bool | None = None,
     namespace: str | None = None,
     priority: int | None = None,
+    reconnect: bool | None = None,
     runtime_env: Mapping[str, Any] | None = None,
     object_spilling_directory: str | None = None,
     include_dashboard: bool | None = None,
@@ -95,6 +92,7 @@ def init(
             another program's ``init`` has started. ``"local"`` starts a new node. The default
             is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has started, and otherwise a new node.
             ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a machine that is not a node.
+            Several nodes of one cluster are given as a list or with commas. The program uses the first one that answers.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
         num_gpus: the GPUs of a new node.
         resources: the custom resources of a new node, as quantities by name.
@@ -106,6 +104,8 @@ def init(
         namespace: the namespace of named actors. The default is a new namespace.
         priority: the job's priority, from -9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY,
             or else 0.
+        reconnect: whether a program that has joined a running node opens a new session after it has lost that node. It does so unless this is
+            False or MOBULA_RECONNECT is 0. With True or with several addresses, a remote driver waits only seconds for an unreachable node.
         runtime_env: the runtime environment of this program's workers.
         object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
         include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in. By default, the node serves it
@@ -134,10 +134,13 @@ def init(
         raise RuntimeError("`local_mode` is no longer supported: run the functions themselves to debug them in one process.")
     if not isinstance(_system_config or {}, dict):
         raise TypeError("The _system_config must be a dict.")
+    if not isinstance(reconnect, bool | None):
+        raise TypeError(f"reconnect must be True, False or None, not {reconnect!r}")
     if not os.path.isabs(_temp_dir or "/"):
         raise ValueError("temp_dir must be absolute path or None.")
     from mobula._calls.handle import check_namespace
     from mobula._program import dashboard, remote
+    from mobula._program.dial import find_node, split_addresses
     from mobula._program.settings import quantities, spilling
 
     if namespace is None:
@@ -147,16 +150,19 @@ def init(
         if process.session is not None and not process.session.closed:
             if ignore_reinit_error or process.allows_reinit:
                 return Context(process.info)
-            raise RuntimeError(
-                "Maybe you called ray.init twice by accident? This error can be suppressed by passing in 'ignore_reinit_error=True' or by "
-                "calling 'ray.shutdown()' prior to 'ray.init()'. The first call of a remote function also opens the session, so call init before it."
-            )
+            if process.reconnector is None or not process.reconnector.has_recovered:  # After a loss, a program may call init again.
+                raise RuntimeError(
+                    "Maybe you called ray.init twice by accident? This error can be suppressed by passing in 'ignore_reinit_error=True' or by "
+                    "calling 'ray.shutdown()' prior to 'ray.init()'. The first call of a remote function also opens the session, "
+                    "so call init before it."
+                )
         if process.worker is not None:
             raise RuntimeError("the session of this worker has ended")
         if process.session is not None:
             _end()
         settings = quantities(num_cpus, num_gpus, resources, object_store_memory, _memory)
-        address = remote.chosen_address(address)
+        addresses = split_addresses(address)
+        address = addresses[0] if addresses else None
         if address is not None and remote.is_remote(address):
             of_node = {
                 "num_cpus": num_cpus, "num_gpus": num_gpus, "resources": resources, "labels": labels, "object_store_memory": object_store_memory,
@@ -164,7 +170,7 @@ def init(
                 "history_dir": history_dir, "_memory": _memory, "_temp_dir": _temp_dir, "_system_config": _system_config,
             }  # fmt: skip
             remote.refuse_node_options(address, of_node | options)
-        directory = address if remote.is_remote(address) else _find(address)
+        directory = address if remote.is_remote(address) or len(addresses) > 1 else find_node(address)
         wants_dashboard = dashboard.is_wanted(include_dashboard, dashboard_host, dashboard_port)
         if directory is not None and history_dir is not None:
             raise ValueError("history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`.")
@@ -184,7 +190,7 @@ def init(
         config = getattr(options.get("job_config"), "runtime_env", None)
         hook = options.get("_tracing_startup_hook")
         logging_config = options.get("logging_config") or getattr(options.get("job_config"), "py_logging_config", None)
-        context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config, priority)
+        context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config, priority, addresses, reconnect)
         if wants_dashboard and remote.is_remote(address):
             dashboard.announce_remote(context.dashboard_url)
         elif wants_dashboard:
@@ -196,55 +202,13 @@ def auto_init() -> None:
     """Opens the session when an API is used before ``init``."""
     if process.worker is not None:
         raise RuntimeError("the session of this worker has ended")
+    reconnect = sys.modules.get("mobula._program.reconnect")
+    if reconnect is not None and isinstance(threading.current_thread(), reconnect.HookThread):
+        raise RuntimeError("the program has shut down")
     init()
 
 
 process.open = auto_init
-
-
-def _find(address: str | None) -> str | None:
-    """Returns the directory of the node to join, or None if a node must be started. Raises ConnectionError if the requested node is not found."""
-    from mobula._program import default_node, lookup, remote
-
-    address = remote.chosen_address(address)
-    if address == "local":
-        return None
-    if address in (None, "auto"):
-        directory = next(filter(_answers, default_node.directories()), None)
-        has_ray_start = any(map(_answers, lookup.ray_start_directories()))
-        if directory and not (has_ray_start and os.environ.get("SLURM_JOB_ID")):  # A Slurm job's own node comes first.
-            return directory
-        return lookup.look_up("auto", long_running=address is None) if address or has_ray_start else None
-    assert address is not None
-    path = address.removeprefix("unix:")
-    if os.path.isdir(path):
-        return path
-    if os.path.exists(path):
-        return os.path.dirname(path)
-    if lookup.needs_lookup(address):
-        return lookup.look_up(address)
-    raise _no_node(address)
-
-
-def _no_node(address: str) -> ConnectionError:
-    return ConnectionError(
-        f"no Mobula node runs at {address}: start one with `mobula up`, or name another, by the address that it prints or its directory,"
-        " in init(address=…) or MOBULA_ADDRESS"
-    )
-
-
-def _answers(directory: str) -> bool:
-    import socket
-
-    path = os.path.join(directory, "node.sock")
-    if not os.path.exists(path):
-        return False
-    with socket.socket(socket.AF_UNIX) as probe:
-        try:
-            probe.connect(path)
-        except OSError:
-            return False
-    return True
 
 
 def _open(
@@ -256,13 +220,18 @@ def _open(
     tracing_hook: str | None,
     logging_config: Any,
     priority: int | None,
+    addresses: list[str],
+    reconnect: bool | None,
 ) -> Context:
-    """Opens the session. ``directory`` is that of a running node, a remote address, or None for a new node."""
+    """Opens the session. ``directory`` is that of a running node, a remote address, or None for a new node.
+
+    ``addresses`` are those that the program has given. If there are several, ``directory`` is the first one.
+    """
     from mobula._calls.priority import check_node_applies, job_priority
-    from mobula._program import remote, submission
+    from mobula._program import lookup, remote, submission
+    from mobula._program.dial import Dialer
     from mobula._program.hello import check_environment, make_hello, make_remote_hello
     from mobula._program.logs import Printer
-    from mobula._session.shared_types import Refused, SessionLost
 
     raise_file_limit()
     environment = check_environment(submission.merge_environment(runtime_env))
@@ -286,116 +255,74 @@ def _open(
     printer = Printer()
     quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
     handlers = {"notice": printer.notice, "unhandled": None if quiet else printer.unhandled}
-    try:
-        if gateway:
-            s, node, environment = _open_remote(gateway, hello, environment, handlers)
-        else:
-            s, node, environment = _open_local(directory, settings, hello, environment, handlers)
-    except (Refused, SessionLost) as e:
-        raise ConnectionError(f"{gateway or 'the node'} refused the session: {e}") from e
-    process.session, process.node, process.printer = s, node, printer
+    hello.reconnects = directory is not None and reconnect is not False and os.environ.get("MOBULA_RECONNECT") != "0"
+    hello.may_move = hello.reconnects and len(addresses) > 1
+    # A node may return with another directory, so "host:port" is looked up each time. "auto" is not, because it may lead to another cluster.
+    if len(addresses) < 2 and (gateway or not addresses or addresses[0] == "auto" or not lookup.needs_lookup(addresses[0])):
+        addresses = [directory] if directory else []
+    dialer = Dialer(addresses, hello, environment, handlers, failover=hello.reconnects and (hello.may_move or reconnect is True))
+    opened = dialer.start(settings) if directory is None else dialer.open_first()
+    process.session, process.node, process.printer = opened.session, opened.helper, printer
     try:
         check_node_applies(hello.priority)
-        if node is None:
-            submission.report_job(s.job_id)
-        _after_open(s, directory, environment)
+        if opened.helper is None:
+            submission.report_job(opened.session.job_id)
+        _after_open(opened)
+        if hello.reconnects:
+            from mobula._program.reconnect import Reconnector
+
+            process.reconnector = Reconnector(dialer, opened, _install)
+            process.reconnector.start()
     except BaseException:
         _end()
         raise
     return Context(process.info)
 
 
-def _open_local(directory: str | None, settings: dict[str, object], hello: Any, environment: dict[str, Any], handlers: dict[str, Any]) -> _Opened:
-    """Opens a session with a node on this machine, which it starts if there is no directory."""
-    from mobula._program import submission
-    from mobula._program.hello import add_environment
-    from mobula._session.session import Session
-
-    connection, node = _start(settings) if directory is None else (_join(directory, hello), None)
-    try:
-        hello.owns_node = node is not None
-        environment = add_environment(hello, environment, node.directory if node is not None else directory or "")
-        submission.adjust_hello(hello, environment)
-        return Session(connection, hello, **handlers), node, environment
-    except BaseException:  # also after Ctrl-C, so that no node or connection is left behind
-        connection.close()
-        if node is not None:
-            node.stop()
-        raise
-
-
-def _open_remote(address: str, hello: Any, environment: dict[str, Any], handlers: dict[str, Any]) -> _Opened:
-    """Opens a session with a node on another machine."""
-    from mobula._program.hello import add_environment
-    from mobula._program.relay import Relay
-    from mobula._session.remote import RemoteSession
-
-    relay = Relay(address)
-    try:
-        environment = add_environment(hello, environment, relay.directory, relay)
-        return RemoteSession(_join(relay.directory, hello), hello, relay.directory, address, **handlers), relay, environment
-    except BaseException:
-        relay.stop()
-        raise
-
-
-def _join(directory: str, hello: Any) -> socket.socket:
-    """Connects to a running node."""
-    from mobula._program.node import read_token
-    from mobula._session.opening import connect
-
-    try:
-        hello.secret = read_token(directory)
-        return connect(os.path.join(directory, "node.sock"))
-    except OSError as e:
-        if isinstance(e, (FileNotFoundError, ConnectionRefusedError)):
-            raise _no_node(directory) from None
-        raise ConnectionError(f"cannot use the Mobula node at {directory}: {e}") from e
-
-
-def _start(settings: dict[str, object]) -> tuple[socket.socket, NodeProcess]:
-    """Starts a node that stops with this process."""
-    from mobula._program.node import StartError, find_binary, start_node
-    from mobula._version import __version__
-
-    try:
-        return start_node(find_binary(), {**settings, "Build": f"mobula {__version__} (Python)"})
-    except StartError as e:
-        raise RuntimeError(str(e)) from e
-
-
-def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) -> None:
-    """Sets up tracing and process.info for a new session, and runs the hooks that wait for a session."""
-    from mobula._program import cluster, dashboard
-    from mobula._session.address import cluster_address
-
+def _after_open(opened: Opened) -> None:
+    """Sets up the process for its first session, and runs the hooks that wait for a session."""
     exit_status.watch_main_module()
     if "opentelemetry.trace" in sys.modules or any(name.startswith("OTEL_") for name in os.environ):
         from mobula._calls import tracing
 
         process.tracer = tracing.open_tracer("driver")
-        if process.tracer is not None:
-            process.tracer.set_process(s.node_id, s.job_id)
-    session_dir = directory if directory and not s.gateway else os.path.dirname(s.address.removeprefix("unix:"))
-    address = cluster_address(directory or s.address)
-    process.info = {
-        "address": address,
-        "gcs_address": address,
-        "node_ip_address": cluster.own_address(),
-        "node_id": s.node_id.hex(),
-        "namespace": s.namespace,
-        "session_dir": session_dir,
-        "webui_url": dashboard.remote_address(s.gateway, process.node.url) if s.gateway else dashboard.address(session_dir),
-        "runtime_env": environment,
-    }
-    if "mobula.util.metrics" in sys.modules:
-        sys.modules["mobula.util.metrics"]._announce()
+    _install(opened)
     if "ipykernel" in sys.modules:
         from mobula._values import interactive_source
 
         interactive_source.wake_kernel_on_signals()
     for hook in process.on_open:
         hook()
+
+
+def _install(opened: Opened) -> None:
+    """Makes a session that of this process. Needs the process's lock."""
+    from mobula._program import cluster, dashboard
+    from mobula._session.address import cluster_address
+
+    s = opened.session
+    if process.tracer is not None:
+        process.tracer.set_process(s.node_id, s.job_id)
+    session_dir = opened.directory or os.path.dirname(s.address.removeprefix("unix:"))
+    address = cluster_address(opened.directory or s.gateway or s.address)
+    process.node = opened.helper
+    info = {
+        "address": address,
+        "gcs_address": address,
+        "node_ip_address": process.info.get("node_ip_address"),
+        "node_id": s.node_id.hex(),
+        "namespace": s.namespace,
+        "session_dir": session_dir,
+        "webui_url": process.info.get("webui_url"),
+        "runtime_env": opened.environment,
+    }
+    process.info, process.session = info, s  # in this order, because a call of the new session reads the runtime environment
+    info["node_ip_address"] = cluster.own_address()
+    info["webui_url"] = dashboard.remote_address(s.gateway, getattr(opened.helper, "url", "")) if s.gateway else dashboard.address(session_dir)
+    if "mobula.util.metrics" in sys.modules:
+        sys.modules["mobula.util.metrics"]._announce()
+    s.on_change = watchers.update
+    watchers.update()
 
 
 def _exit_shutdown() -> None:
@@ -440,6 +367,10 @@ def _end(failure: str | None = "") -> None:
         tracer, process.tracer = process.tracer, None
         process.session, process.node, process.printer, process.info = None, None, None, {}
         process.kept = {}
+        reconnector, process.reconnector = process.reconnector, None
+        if reconnector is not None:
+            reconnector.stop()
+        watchers.update()
         if tracer is not None:
             tracer.close()
         if s is None:
@@ -454,5 +385,5 @@ def _end(failure: str | None = "") -> None:
 
 
 def is_initialized() -> bool:
-    """Reports whether this process has a session."""
+    """Reports whether this process has an open session. It has none while it reconnects."""
     return process.session is not None and not process.session.closed

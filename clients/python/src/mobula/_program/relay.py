@@ -27,14 +27,21 @@ class Relay:
         url: the HTTP port that the relay has reached.
     """
 
-    def __init__(self, address: str) -> None:
-        """Connects to a cluster. Raises ConnectionError, or ValueError for a malformed address."""
+    def __init__(self, address: str, *, failover: bool = False) -> None:
+        """Connects to a cluster. Raises ConnectionError, or ValueError for a malformed address.
+
+        With ``failover``, the relay gives up an unreachable node within seconds, so that the driver can open another session.
+        """
         import subprocess
 
         self.address, self.directory = address, ""
         try:
             self._process: subprocess.Popen[bytes] = subprocess.Popen(
-                [find_binary(), "relay", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+                [find_binary(), "relay", address],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.DEVNULL,
+                env=os.environ | {"MOBULA_RELAY_FAILOVER": "1"} if failover else None,
             )
         except (StartError, OSError) as e:
             raise ConnectionError(f"connect to {address}: {e}") from e

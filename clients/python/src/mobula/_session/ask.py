@@ -10,6 +10,7 @@ from mobula._session.process import session
 
 if TYPE_CHECKING:
     from mobula._gen import session_pb2, value_pb2
+    from mobula._session.session import Session
 
 Refused = Callable[["value_pb2.ErrorValue"], BaseException]
 
@@ -19,7 +20,9 @@ def usual_timeout(seconds: float) -> float | None:
     return None if session().gateway else seconds
 
 
-def ask(*, timeout: float | EllipsisType | None = ..., refused: Refused | None = None, **question: Any) -> session_pb2.Reply:
+def ask(
+    *, timeout: float | EllipsisType | None = ..., refused: Refused | None = None, s: Session | None = None, **question: Any
+) -> session_pb2.Reply:
     """Sends a query and returns the node's reply. The keyword argument is one field of a Query.
 
     If the node replies with an error, raises the exception that ``refused`` returns for it, or by default the matching Python exception. Raises
@@ -27,7 +30,7 @@ def ask(*, timeout: float | EllipsisType | None = ..., refused: Refused | None =
     """
     from mobula._gen import session_pb2
 
-    reply = session().queries.ask(session_pb2.Query(**question), timeout=usual_timeout(60) if isinstance(timeout, EllipsisType) else timeout)
+    reply = (s or session()).queries.ask(session_pb2.Query(**question), timeout=usual_timeout(60) if isinstance(timeout, EllipsisType) else timeout)
     if reply.HasField("error"):
         if refused is not None:
             raise refused(reply.error)

@@ -36,6 +36,8 @@ _RELEASE_SECONDS = 0.01
 _FLUSH_SECONDS = 0.001
 _BACKLOG_MIN, _GATHER_SECONDS = 3, 0.005
 """While at least this many calls are about to start in an event loop, their results are written at most once in this time."""
+_RESTART_HINT = "the node's log says why it stopped; start a node and run the program again"
+_RECONNECT_HINT = "the node's log says why it stopped; new calls work once this program has reconnected, but the refs of this session are lost"
 _LOOK_SECONDS = 1.0
 """How often a follower checks that there is a leader. An interrupt during a change of leader can lose a wake-up."""
 
@@ -59,6 +61,9 @@ class Connection(Objects):
         self.role = role
         self.node_pid = welcome.node_pid
         self.portable = welcome.portable
+        self.reconnects = False  # whether the driver replaces this session if it is lost
+        self.drain = 0  # the last step of a drain that the node has announced, a Notice.Drain
+        self.on_change: Callable[[], None] | None = None  # called without the lock after such a step, and at the end of the session
         self.in_loop = False  # True if an event loop on the main thread reads and runs the callbacks
         self.backlog = 0  # how many calls that event loop has scheduled and not started
         self._gather_until = 0.0
@@ -84,7 +89,7 @@ class Connection(Objects):
         self.handlers: dict[int, Callable[[bytes], None]] = {  # by frame kind; called with the lock held
             frames.RESULT: self._on_result,
             frames.CREDIT: self._on_credit,
-            frames.NOTICE: lambda payload: self._notices.append(session_pb2.Notice.FromString(payload)),
+            frames.NOTICE: self._on_notice,
             frames.GOODBYE: self._on_goodbye,
         }
         self.registry = Registry(self)
@@ -317,7 +322,7 @@ class Connection(Objects):
 
     def watch_lazily(self) -> None:
         """Makes the session read the node's requests for memory within a second, even while user code runs for long."""
-        if not self._reader.started and not sys.is_finalizing():
+        if not self._reader.started and self._ended is None and not sys.is_finalizing():
             self._reader.start()
 
     def nothing_came(self) -> None:
@@ -352,6 +357,12 @@ class Connection(Objects):
         except DecodeError as e:
             raise ProtocolError(f"a frame of kind {kind}: {e}") from e
 
+    def _on_notice(self, payload: bytes) -> None:
+        notice = session_pb2.Notice.FromString(payload)
+        self.drain = max(self.drain, notice.drain)
+        if not notice.alias:  # A handle never has an alias, because the creation of a named actor looks the name up.
+            self._notices.append(notice)
+
     def _on_credit(self, payload: bytes) -> None:
         credit = session_pb2.Credit.FromString(payload)
         if credit.count:
@@ -371,10 +382,16 @@ class Connection(Objects):
                 for callback in fired[1]:
                     self._call(callback, fired[0])
         while self._notices and (notice := _next(self._notices)) is not None:
-            if self._notice is not None:
+            if notice.drain:
+                self._changed()
+            elif self._notice is not None:
                 self._call(self._notice, notice)
         if self.work.news:
             self.work.tell()
+
+    def _changed(self) -> None:
+        if self.on_change is not None:
+            self.on_change()
 
     def _call(self, callback: Callable[[T], object], argument: T) -> None:
         """Calls a callback and prints its exception.
@@ -453,7 +470,7 @@ class Connection(Objects):
                 self._ended = error_value(
                     value_pb2.ERROR_KIND_NODE_LOST,
                     f"the connection to {self.peer} ended: {reason}",
-                    "the node's log says why it stopped; start a node and run the program again",
+                    _RECONNECT_HINT if self.reconnects else _RESTART_HINT,
                     value_pb2.EXECUTION_MAY_HAVE_EXECUTED,
                 )
             self._lose()
@@ -465,6 +482,7 @@ class Connection(Objects):
         self._flusher.ring()
         self._reader.ring()
         self._after_dispatch()
+        self._changed()
 
 
 def _next(queue: deque[T]) -> T | None:

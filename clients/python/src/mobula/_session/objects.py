@@ -57,6 +57,7 @@ class Objects(Core):
         self._used_bytes = self._used_count = 0
         self._starved: list[Waiter] = []  # waiters for submit credit
         self._unheld: set[bytes] = set()  # ids that are in _values only for a get, without a hold
+        self._unconfirmed: set[bytes] = set()  # ids that this process holds, but for which the node has not given a hold
         self._overflowing = False  # the job's inline values overflow its budget
         self._overflow: deque[tuple[bytes, int]] = deque()  # the ids and sizes of such values that have arrived, oldest first
         self._overflow_bytes = 0
@@ -316,13 +317,28 @@ class Objects(Core):
     def adopt(self, object_id: bytes) -> None:
         """Records a hold that the node has already given to this process, for the handle that a GetActor query returned."""
         with self._lock:
-            known = object_id in self._values and object_id not in self._unheld
-            self._unheld.discard(object_id)
-            if known:
-                self._extra[object_id] = self._extra.get(object_id, 0) + 1
-                self.append(frame(frames.RELEASE, _ONE_OBJECT + object_id))  # one hold at the node is enough
-            else:
-                self._values.setdefault(object_id, UNASKED if self._ended is None else self._lost())
+            self.expect_hold(object_id)
+            self.confirm_hold(object_id)
+
+    def knows(self, object_id: bytes) -> bool:
+        """Reports whether this process has a hold on an object."""
+        return object_id in self._values and object_id not in self._unheld
+
+    def expect_hold(self, object_id: bytes) -> None:
+        """Adds a hold that the node gives with the reply to a query. Needs the lock."""
+        if self.knows(object_id):
+            self._extra[object_id] = self._extra.get(object_id, 0) + 1
+            return
+        self._unconfirmed.add(object_id)
+        self._unheld.discard(object_id)
+        self._values.setdefault(object_id, UNASKED if self._ended is None else self._lost())
+
+    def confirm_hold(self, object_id: bytes) -> None:
+        """Records that the node has given such a hold. Needs the lock."""
+        if object_id in self._unconfirmed:
+            self._unconfirmed.discard(object_id)
+        else:
+            self.append(frame(frames.RELEASE, _ONE_OBJECT + object_id))  # one hold at the node is enough
 
     def release(self, object_id: bytes) -> None:
         """Drops a hold. It takes no lock, so finalizers may call it."""
@@ -393,10 +409,17 @@ class Objects(Core):
         """Whether the session has ended, for any reason."""
         return self._ended is not None
 
+    @property
+    def lost(self) -> bool:
+        """Whether the session has ended because its node was lost."""
+        return self.why().kind == value_pb2.ERROR_KIND_NODE_LOST
+
     def check(self) -> None:
-        """Raises SessionLost when the session has ended. Needs the lock."""
+        """Raises SessionLost when the session has ended. The error says that the caller's work was not executed."""
         if self._ended is not None:
-            raise session_lost(self._ended)
+            error = self.why()
+            error.execution = value_pb2.EXECUTION_NOT_EXECUTED
+            raise session_lost(error.SerializeToString())
 
     def why(self) -> value_pb2.ErrorValue:
         """Returns why the session has ended."""

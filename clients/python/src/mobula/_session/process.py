@@ -14,6 +14,7 @@ from mobula import exceptions
 if TYPE_CHECKING:
     from mobula._gen import session_pb2, task_pb2
     from mobula._program.logs import Printer
+    from mobula._program.reconnect import Reconnector
     from mobula._session.protocols import Span, Tracer, Worker
     from mobula._session.session import Session
 
@@ -21,7 +22,22 @@ if TYPE_CHECKING:
 class Process:
     """The default session of a process and, in a worker process, the worker."""
 
-    __slots__ = ("allows_reinit", "capture", "forked", "info", "kept", "lock", "node", "on_open", "open", "printer", "session", "tracer", "worker")
+    __slots__ = (
+        "allows_reinit",
+        "capture",
+        "forked",
+        "info",
+        "kept",
+        "lock",
+        "node",
+        "on_open",
+        "open",
+        "printer",
+        "reconnector",
+        "session",
+        "tracer",
+        "worker",
+    )
 
     def __init__(self) -> None:
         self.session: Session | None = None
@@ -33,6 +49,7 @@ class Process:
         self.info: dict[str, Any] = {}  # the address_info that init returned
         self.node: Any = None  # the embedded node or the relay, when this driver started one
         self.printer: Printer | None = None  # prints worker output
+        self.reconnector: Reconnector | None = None  # set in a driver that replaces a lost session
         self.kept: dict[bytes, object] = {}  # refs and handles that user code pickled itself, by id; kept until the session ends
         self.forked = False  # the parent had a session at the fork, and this process has not opened its own
         self.allows_reinit = False  # init returns the open session, because a worker imports a module that was written for a driver
@@ -63,7 +80,7 @@ def _after_fork() -> None:
     """Resets a forked child to an ordinary process. It cannot use its parent's session, and it is not a worker."""
     process.lock = threading.RLock()
     process.forked = process.forked or process.session is not None
-    process.session = process.worker = process.node = process.printer = process.tracer = process.capture = None
+    process.session = process.worker = process.node = process.printer = process.tracer = process.capture = process.reconnector = None
     process.info, process.kept = {}, {}
 
 
@@ -80,6 +97,12 @@ def session() -> Session:
         s = process.session
         assert s is not None
     return s
+
+
+def successor(s: Session) -> Session:
+    """Returns the session that has replaced ``s`` after a loss or a drain, or else ``s``."""
+    now = process.session
+    return now if now is not None and now.adoptions is not None and now.adoptions.follows(s) else s
 
 
 def check_running() -> None:

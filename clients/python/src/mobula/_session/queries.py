@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
@@ -25,6 +26,7 @@ class Queries:
         self._watchdog = NodeWatchdog(connection.node_pid)
         # Guarded by the connection's lock.
         self._open: dict[int, session_pb2.Reply | Waiter] = {}
+        self._callbacks: dict[int, Callable[[session_pb2.Reply], None]] = {}
         self._last = 0  # the id of the last query
         connection.handlers[frames.REPLY] = self._on_reply
         if connection.role == session_pb2.ROLE_DRIVER:
@@ -54,6 +56,16 @@ class Queries:
             raise GetTimeout(f"{connection.peer} {stopped(connection.node_pid) or f'did not answer within {timeout} s'}")
         return reply
 
+    def send(self, query: session_pb2.Query, on_reply: Callable[[session_pb2.Reply], None]) -> None:
+        """Queues a query. Needs the lock. ``on_reply`` is called with the lock held, unless the session ends first."""
+        self._last = query.id = self._last + 1
+        self._callbacks[query.id] = on_reply
+        self._connection.append(frame(frames.QUERY, query.SerializeToString()))
+
+    def notify(self, query: session_pb2.Query) -> None:
+        """Sends a query whose reply is ignored, behind all earlier frames."""
+        self._connection.post(frames.QUERY, query.SerializeToString())
+
     def tell(self, query: session_pb2.Query) -> bool:
         """Has the flusher send a query whose reply is ignored. Returns False if the session has ended, is busy, or the node does not keep up."""
         connection, data = self._connection, frame(frames.QUERY, query.SerializeToString())
@@ -72,6 +84,8 @@ class Queries:
     def _on_reply(self, payload: bytes) -> None:
         reply = session_pb2.Reply.FromString(payload)
         self._watchdog.answered(reply.id)
+        if (callback := self._callbacks.pop(reply.id, None)) is not None:
+            callback(reply)
         waiter = self._open.get(reply.id)
         if isinstance(waiter, Waiter):
             self._open[reply.id] = reply
@@ -94,6 +108,7 @@ class Queries:
     def end(self) -> None:
         """Answers all pending queries with the error that ended the session. Needs the lock."""
         error: value_pb2.ErrorValue = self._connection.why()
+        self._callbacks.clear()
         for number, waiter in self._open.items():
             if isinstance(waiter, Waiter):
                 self._open[number] = session_pb2.Reply(id=number, error=error)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections import deque
+from types import CodeType
 from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, task_pb2
@@ -37,6 +38,8 @@ class Registry:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._dropped: deque[int] = deque()  # template numbers to free; finalizers append to it
+        # The number, the code and the encoded field of each call site, by the id of the code and the instruction. `_calls.call` fills it.
+        self.sites: dict[tuple[int, int], tuple[int, CodeType, bytes]] = {}
         # Guarded by the connection's lock, except for reads of single entries.
         self._templates: weakref.WeakValueDictionary[bytes, Template] = weakref.WeakValueDictionary()  # by content
         self._numbers = 0  # the highest template number used so far

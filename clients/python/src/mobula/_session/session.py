@@ -10,6 +10,7 @@ import time
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
@@ -41,6 +42,9 @@ from mobula._wire.conn import Conn
 from mobula._wire.frames import frame, varint
 from mobula._wire.locks import Lock
 
+if TYPE_CHECKING:
+    from mobula._calls.adoptions import Adoptions
+
 _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
 """The size limit for the arguments of a call. They must fit in one frame with the other fields."""
 _TASK_ID = tags.SUBMIT_TASK_ID + tags.TASK_ID
@@ -68,6 +72,7 @@ class Session(Connection):
         waits: the state of `mobula.wait`.
         work: the tasks of a worker.
         gateway: the address to which a remote driver is connected. It is empty if the node is on this machine.
+        adoptions: is set if the driver had another session before a loss or a drain.
     """
 
     gateway = ""
@@ -80,6 +85,7 @@ class Session(Connection):
         *,
         notice: Callable[[session_pb2.Notice], None] | None = None,
         unhandled: Callable[[bytes], None] | None = None,
+        handshake_seconds: float | None = None,
     ) -> None:
         """Opens a session on a connected socket, and takes ownership of the socket.
 
@@ -89,6 +95,7 @@ class Session(Connection):
             notice: is called with each Notice, on the reading thread and without locks.
             unhandled: is called with the encoded error of a call whose last ref was dropped before the program saw the error. The lock is held, so
                 the function may only record the error.
+            handshake_seconds: how long the node may take to answer, instead of the default.
 
         Raises:
             Refused: the node refused the session.
@@ -97,7 +104,7 @@ class Session(Connection):
         lock = Lock()
         conn = Conn(sock, lock)
         try:
-            welcome = shake_hands(conn, hello, self._handshake_seconds)
+            welcome = shake_hands(conn, hello, handshake_seconds or self._handshake_seconds)
         except BaseException:
             conn.close()
             raise
@@ -107,6 +114,8 @@ class Session(Connection):
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
         self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
         self.bundle_selectors, self.submit_names, self.priorities = welcome.bundle_selectors, welcome.submit_names, welcome.priorities
+        self.reconnects, self.adopts = hello.reconnects, welcome.adopts
+        self.adoptions: Adoptions | None = None
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)
@@ -147,6 +156,8 @@ class Session(Connection):
             SessionLost: the session has ended.
             ValueError: the arguments together are too large.
         """
+        if self.adoptions is not None:
+            self.adoptions.adopt(packed.keep)
         args = encode_value(packed)
         if len(args) > _ARGS_MAX:
             raise ValueError(f"the arguments have {len(args):,} bytes together, more than {_ARGS_MAX:,}: put the large ones and pass their refs")
@@ -209,6 +220,8 @@ class Session(Connection):
             StoreFull: the object store has no room for the value.
             ValueError: the value contains too many refs.
         """
+        if self.adoptions is not None:
+            self.adoptions.adopt(packed.keep)
         oid = self.new_id() + INDEX_0
         value = b""
         try:

@@ -54,7 +54,7 @@ class _Thread:
 
     def join(self, timeout: float) -> None:
         """Waits for the thread to exit, unless the caller runs on it."""
-        if self._thread is not None and not self.is_current():
+        if self._thread is not None and self._thread.is_alive() and not self.is_current():
             self._thread.join(timeout)
 
 
@@ -99,7 +99,9 @@ class Reader(_Thread):
 
     def _serve(self) -> None:
         poll = select.poll()  # a poll object serves one thread at a time, and the leader uses the connection's
-        poll.register(self._connection.fileno(), select.POLLIN)
+        if (descriptor := self._connection.fileno()) < 0:
+            return  # another thread has closed the session
+        poll.register(descriptor, select.POLLIN)
         while not self._connection.closed:
             if not poll.poll(watchdog.SECONDS * 1000):
                 self._connection.nothing_came()

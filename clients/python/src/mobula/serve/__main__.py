@@ -125,7 +125,7 @@ def _deploy(options: argparse.Namespace, *, stays: bool) -> Sequence[AppSpec | s
         # The application is imported here, so it sees this command's environment variables and may call init itself.
         targets = [serve.RunTarget(entry.application(), entry.name, entry.route_prefix) for entry in manifest.entries()]
     if not mobula.is_initialized():
-        mobula.init(options.address or (long_running_address() if stays else None))
+        mobula.init(options.address or (long_running_address() if stays else None), reconnect=False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if targets:
         serve.start(http_options=manifest.http_options)
@@ -198,7 +198,7 @@ def _build(options: argparse.Namespace) -> None:
 
 
 def _start(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address())
+    mobula.init(options.address or long_running_address(), reconnect=False)
     try:
         url = serve.start(options.proxy_location, http_host=options.http_host, http_port=options.http_port).root_url
     except ValueError as e:
@@ -207,7 +207,7 @@ def _start(options: argparse.Namespace) -> None:
 
 
 def _status(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS)
+    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS, reconnect=False)
     status = serve.status()
     if options.name is not None and options.name not in status.applications:
         raise RayServeException(f"there is no application {options.name!r}")
@@ -215,7 +215,7 @@ def _status(options: argparse.Namespace) -> None:
 
 
 def _config(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS)
+    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS, reconnect=False)
     entries = [entry for name, entry in (_api.call_if_running("entries") or {}).items() if options.name in (None, name)]
     if options.name is not None and not entries:
         raise RayServeException(f"no application {options.name!r} has been deployed from a file")
@@ -223,7 +223,7 @@ def _config(options: argparse.Namespace) -> None:
 
 
 def _shutdown(options: argparse.Namespace) -> None:
-    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS)
+    mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS, reconnect=False)
     if not options.yes and sys.stdin.isatty() and input("Delete all Serve applications of this cluster? [y/N] ").strip().lower() not in ("y", "yes"):
         raise RayServeException("nothing was deleted")
     serve.shutdown()

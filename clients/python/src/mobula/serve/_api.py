@@ -18,6 +18,7 @@ import mobula
 from mobula import ActorHandle, ObjectRef
 from mobula._options import ray_keywords, unsupported
 from mobula._program.capacity import node_groups
+from mobula._program.connection_state import needs_init
 from mobula._program.lookup import long_running_address
 from mobula._program.node import find_binary
 from mobula._program.remote import gateway
@@ -81,7 +82,7 @@ class _NotRunning(RayServeException):
 def call_if_running(method: str, *args: object) -> Any:
     """Calls a method of the controller, or returns None if Serve does not run. It starts no node to find that out."""
     try:
-        if not mobula.is_initialized():
+        if needs_init():
             mobula.init(long_running_address(), ignore_reinit_error=True)
         return call(method, *args)
     except (ConnectionError, _NotRunning):

@@ -74,7 +74,7 @@ def main() -> None:
     command, address = sys.argv[1:]
 
     def connect() -> None:
-        mobula.init(address, namespace=None if command == "deploy" else _actors.OWN_JOBS, log_to_driver=False)
+        mobula.init(address, namespace=None if command == "deploy" else _actors.OWN_JOBS, log_to_driver=False, reconnect=False)
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # An interrupted deployment then deletes what it has created.
 
     with open(os.dup(1), "w", encoding="utf-8") as answers, contextlib.suppress(KeyboardInterrupt):

@@ -20,8 +20,9 @@ from typing import Any
 import mobula
 from mobula import ActorHandle, ObjectRefGenerator
 from mobula._calls.refs import _deliver
-from mobula._session.process import process, session
+from mobula._session.process import process, session, successor
 from mobula._session.protocols import Span
+from mobula._session.session import Session
 from mobula.exceptions import RayActorError, RayError, RayTaskError, TaskCancelledError
 from mobula.serve import _actors, _store, _traffic
 from mobula.serve._context import Request
@@ -100,7 +101,7 @@ class Router:
     """Gives calls to the least busy replica that has room. It counts only those of this process; a replica holds back what is too much for it."""
 
     def __init__(self, key: str) -> None:
-        self._session = session()
+        self._last_session = session()
         self.closed = ""  # why, once it is
         self._key = key
         self._id = secrets.token_hex(8)
@@ -120,9 +121,15 @@ class Router:
         threading.Thread(target=self._follow, name="mobula-serve-router", daemon=True).start()
 
     @property
+    def _session(self) -> Session:
+        """The router stays with a driver that moves to another node, so that its queued calls do not fail."""
+        s = self._last_session = successor(self._last_session)
+        return s
+
+    @property
     def connected(self) -> bool:
         """Whether its session is still open. A call after its end would start a new node."""
-        return process.session is self._session and not self._session.closed
+        return process.session is not None and not self._session.closed
 
     def submit(self, call: Call) -> None:
         """Sends a call as soon as a replica has room."""
@@ -267,6 +274,8 @@ class Router:
                 if self.connected and self._table is not None:
                     self._use(self._table)
             time.sleep(_RETRY_S if self.connected else 0)
+        if self._last_session.lost:
+            reason = self._last_session.why().message
         with self._guard:
             self._table, self._ongoing, self.closed = None, {}, reason
             self._changed.notify_all()

@@ -108,9 +108,14 @@ class Method(Generic[P, Out_co]):
     def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> Out_co:
         """Submits a call. Raises TypeError if the arguments do not match the signature or cannot be serialized."""
         declared, handle = self._declared, self._handle
-        call = declared.calls.get(handle._mobula_retries) if self._overrides is None else declared.call(handle, self._overrides)
-        if call is None or call.session is not process.session:
+        if self._overrides is not None:
+            call = declared.call(handle, self._overrides)
+        elif (known := declared.calls.get(handle._mobula_retries)) is not None and known.session is process.session:
+            call = known
+        else:
             call = declared.calls[handle._mobula_retries] = declared.call(handle, {})
+        if call.session.adoptions is not None:
+            call.session.adoptions.adopt(handle)
         given: tuple[Any, ...] = args
         named: dict[str, Any] = {}
         arguments = declared.arguments

@@ -58,7 +58,8 @@ class Process:
     def kill(self) -> None:
         """Ends the process at once."""
         self.killed, self.deadline = True, math.inf
-        mobula.kill(self.host)
+        if mobula.is_initialized():
+            mobula.kill(self.host)
 
 
 @functools.cache

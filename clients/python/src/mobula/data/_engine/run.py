@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula._session.process import process, session
+from mobula._session.process import process, session, successor
 from mobula._session.status import StatusPublisher
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.growth import Growth
@@ -143,7 +143,7 @@ class Run:
 
     def release(self, workers: Workers, at_once: bool) -> None:
         """Ends what workers still run. An iterator may be dropped after its session has ended, and they with it."""
-        if process.session is self._session:
+        if process.session is successor(self._session):
             with contextlib.suppress(RayError):
                 workers.close(at_once)
 

@@ -21,7 +21,7 @@ _START_OPTIONS = ("proxy_location", "logging_config", "tracing_config", "control
 
 
 def _connect(address: str) -> None:
-    mobula.init(address, namespace=_NAMESPACE, log_to_driver=False)
+    mobula.init(address, namespace=_NAMESPACE, log_to_driver=False, reconnect=False)
 
 
 def _deploy(address: str) -> Iterator[Answer]:

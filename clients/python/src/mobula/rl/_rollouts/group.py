@@ -12,6 +12,7 @@ import numpy as np
 import mobula
 from mobula._program.capacity import Capacity, Machine, total
 from mobula._program.cluster import available_resources_per_node
+from mobula._program.connection_state import needs_init
 from mobula._program.node_demand import Need, NodeDemand
 from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
@@ -248,7 +249,7 @@ def check_room(configs: Sequence[AlgorithmConfig]) -> None:
     runners = [runner_resources(config) for config in configs for _ in range(config.num_env_runners)]
     if not runners:
         return
-    if not mobula.is_initialized():
+    if needs_init():
         mobula.init(ignore_reinit_error=True)
     place, room = "this trial", _trial_resources()
     if room is None:

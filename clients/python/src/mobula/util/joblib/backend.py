@@ -9,6 +9,7 @@ from joblib._parallel_backends import MultiprocessingBackend
 from joblib.disk import memstr_to_bytes
 
 import mobula
+from mobula._program.connection_state import needs_init
 from mobula.util.multiprocessing import Pool
 
 __all__ = ["MobulaBackend"]
@@ -32,7 +33,7 @@ class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has
         """Returns the number of processes for ``n_jobs``. -1 means all CPUs of the cluster."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
-        if not mobula.is_initialized():
+        if needs_init():
             mobula.init()
         cpus = max(1, int(mobula.cluster_resources().get("CPU", 1)))
         if n_jobs is None:

@@ -17,6 +17,7 @@ from queue import SimpleQueue
 from typing import Any, NoReturn
 
 import mobula
+from mobula._program.connection_state import needs_init
 from mobula.util.multiprocessing._refs import RefBatch, RefWaiter
 from mobula.util.multiprocessing.processes import Batch, Call, Failure, Pace, Process, Processes
 from mobula.util.writable_copy import WritableCopy
@@ -189,7 +190,7 @@ class IMapIterator:
 
 def _processes(wanted: int | None, cpus_each: float, address: str | None) -> int:
     """Returns the number of processes of a pool, and opens a session if necessary. Raises ``ValueError`` if the cluster has too few CPUs."""
-    if not mobula.is_initialized():
+    if needs_init():
         joins = address is not None or os.environ.get("MOBULA_ADDRESS") or os.environ.get("RAY_ADDRESS")
         mobula.init(address=address, num_cpus=None if joins else wanted)
     cpus = int(mobula.cluster_resources().get("CPU", 0))
