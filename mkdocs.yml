@@ -123,6 +123,7 @@ nav:
           - python/go.md
       - operations.md
       - outages.md
+      - redeploying.md
       - ray-start.md
       - vllm.md
       - jobs.md

@@ -138,6 +138,7 @@ func (ab *actorTable) aliasTo(a, target *actor) {
 		ab.tasks.fail(t, t.invalid(fmt.Sprintf("the actor %q is a %s, not a %s", a.name, target.tmpl.frame.GetClass(), a.tmpl.frame.GetClass())))
 		return
 	}
+	warnOfOtherCode(ab.jobs, a.tmpl, target.found())
 	a.route.alias = target
 	if t.from.reconnection != nil { // The alias is valid only on this node.
 		ab.loop.send(t.from, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Alias: append(a.id[:], target.id[:]...)})

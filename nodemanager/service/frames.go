@@ -132,7 +132,11 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		if s.link == nil {
 			k.GetActor.ActorId = nil // A client may use only the actors whose names or handles it has.
 		}
-		n.queries.answerLater(s, q, r, func(context.Context) error { return n.adopter.getActor(s, k.GetActor, r) })
+		n.queries.answerLater(s, q, r, func(context.Context) error {
+			err := n.adopter.getActor(s, k.GetActor, r)
+			warnAfterLookup(n.loop, n.jobs, s, k.GetActor, r.GetActor())
+			return err
+		})
 		return nil
 	case *mobulav1.Query_Adopt:
 		if s.link == nil {

@@ -50,6 +50,7 @@ type jobCode struct {
 	executable *os.File          // Go workers are started from this file
 	path       string            // the path of the executable, on systems that cannot pass a descriptor
 	digest     func() []byte     // the hash by which other nodes know the executable; computed on first use
+	digests    map[string]string // the results of codedigest.Program; see needDigest
 	functions  map[string]uint64 // the fingerprints of the functions that the driver's stubs call, by name
 	schemas    keptSchemas
 	shipped    shippedCode

@@ -385,6 +385,10 @@ func (ss *sessionServer) read(s *session) error {
 			d.conn.TryFlush()
 		}
 		if err != nil {
+			if needed, ok := errors.AsType[*digestNeededError](err); ok {
+				needed.fill(ss.loop, ss.jobs)
+				continue
+			}
 			return err
 		}
 		if caughtUp != nil {

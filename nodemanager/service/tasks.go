@@ -393,7 +393,7 @@ func (ts *taskTable) onFailed(t *task, e lifecycle.Effect) {
 	if why == nil {
 		why = t.argFailedError()
 	}
-	encoded := ts.encodeError(t, why)
+	encoded := ts.encodeError(t, withMissingDirectory(t, why))
 	for o := range t.results {
 		if !ts.remote.returnResult(t, o, encoded) {
 			ts.objects.resolve(o, failedValue(encoded))

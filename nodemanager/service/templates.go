@@ -79,7 +79,7 @@ func (tp *templateTable) onTemplate(s *session, m *mobulav1.Template) error {
 	} else {
 		s.templates[at] = t
 	}
-	return nil
+	return needDigest(s, t)
 }
 
 // template returns the template that a session has registered under a number, or nil.

@@ -22,6 +22,7 @@ from support.eventually import SECONDS, eventually
 from support.nodes import Node, Nodes, environment, loopback_host, nodes
 
 import mobula
+from mobula import stubs
 from mobula._session.process import process
 from mobula.exceptions import ActorDiedError, NodeDiedError, RayError, TaskCancelledError
 
@@ -48,6 +49,15 @@ def define() -> tuple[Any, Any]:
 apply, Sequence = define()
 
 
+@stubs.Source("python", "math").function("sqrt")
+def sqrt(x: stubs.Arg[float], /) -> float: ...
+
+
+class Queue(stubs.Actor, source=stubs.Source("python", "queue"), of="Queue"):
+    @stubs.method("qsize")
+    def size(self) -> int: ...
+
+
 def get(refs: Any) -> Any:
     return mobula.get(refs, timeout=SECONDS)
 
@@ -57,6 +67,8 @@ def group(binary: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Nodes]:
     for name in os.environ.keys() - environment().keys():
         monkeypatch.delenv(name)
     with nodes(binary) as group:
+        (group.directory / "secret").touch(0o600)
+        (group.directory / "secret").write_text(TOKEN)
         monkeypatch.setenv("RAY_AUTH_TOKEN", TOKEN)
         try:
             yield group
@@ -77,7 +89,7 @@ def start(group: Nodes, name: str, *arguments: str) -> Node:
     host = loopback_host()
     with socket.create_server((host, 0)) as one, socket.create_server((host, 0)) as other:
         ports = [f"--dashboard-host={host}", f"--dashboard-port={one.getsockname()[1]}", f"--listen={host}:{other.getsockname()[1]}"]
-    return group.start(name, *arguments, *ports, env={"MOBULA_PYTHON": sys.executable, "RAY_AUTH_TOKEN": TOKEN})
+    return group.start(name, *arguments, *ports, f"--secret-file={group.directory}/secret", env={"MOBULA_PYTHON": sys.executable})
 
 
 def address(node: Node, remote: bool = False) -> str:
@@ -87,7 +99,7 @@ def address(node: Node, remote: bool = False) -> str:
 def pair(group: Nodes, remote: bool) -> tuple[Node, Node]:
     """Starts a head and another node, and connects to the other node."""
     head = start(group, "head", "up", "--resource=head=10")
-    other = start(group, "other", *head.join_arguments())
+    other = start(group, "other", "join", next(a for a in head.arguments if a.startswith("--listen=")).partition("=")[2])
     assert mobula.init([address(other, remote), address(head, remote)])["node_id"] == other.id
     return head, other
 
@@ -306,6 +318,16 @@ def test_a_driver_goes_to_its_next_address_when_its_node_is_killed(group: Nodes,
     assert get([apply.remote(abs, -1), actor.follow.remote(0, 2)]) == [1, 1]
     mobula.kill(actor)
     eventually(lambda: not mobula.list_named_actors())
+
+
+@slow
+def test_stubs_work_in_the_new_session(group: Nodes) -> None:
+    node = group.start("head", "up")
+    mobula.init(address(node))
+    queue = Queue.options(name="queue", lifetime="detached", max_restarts=-1)._make("Queue")
+    for _ in range(3):
+        assert get([sqrt.remote(4.0), queue.size.remote()]) == [2, 0]
+        restart(node)
 
 
 @slow

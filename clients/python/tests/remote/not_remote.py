@@ -10,7 +10,7 @@ NOT_REMOTE = {
     "They test commands or start nodes with commands, and then use the node's directory or its HTTP port.": [
         "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions*.py", "test_inspect.py", "test_autoscaler.py",
         "switch/*",
-        "test_other_nodes.py", "test_reclaiming.py", "test_runtime_env_conda.py", "test_cluster_sharing.py",
+        "test_other_nodes.py", "test_reclaiming.py", "test_runtime_env_conda.py", "test_cluster_sharing.py", "test_redeploy.py",
     ],
     "They test the options of a node that init starts, which a remote driver refuses.": ["test_dashboard_options.py", "test_metrics_port.py"],
     "They expect the node that init starts, which this suite replaces with a long-running node.": ["test_auto_address.py"],
@@ -29,5 +29,5 @@ NOT_REMOTE = {
         "test_replay.py::test_pdb_stops_inside_the_function_and_at_its_exception",
     ],
     "It counts the modules that are imported, and sitecustomize.py imports more.": ["test_api_lifecycle.py::test_import_is_light"],
-    "They connect through the gateway by themselves.": ["test_breakpoints.py", "test_remote_driver.py"],
+    "They connect through the gateway by themselves.": ["test_breakpoints.py", "test_reconnect.py", "test_remote_driver.py"],
 }  # fmt: skip

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, Unpack
@@ -11,7 +12,7 @@ from mobula._calls.bind import bind_class
 from mobula._calls.call import ACTOR, INLINE_MAX, ISOLATED, NAME_MAX, PYTHON, Call, call_site, full_name, put_large
 from mobula._calls.code import Code
 from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe
-from mobula._calls.handle import ActorHandle, check_namespace, get_actor
+from mobula._calls.handle import ActorHandle, check_namespace, look_up
 from mobula._calls.options import MAX_CONCURRENCY_ASYNC, UNITS, captured, check_actor, check_fits, clamp, fill_common
 from mobula._calls.refs import INDEX_0
 from mobula._calls.signature import signature_of
@@ -108,7 +109,7 @@ class ActorClass(Generic[T]):
             if len(name.encode()) > NAME_MAX:
                 raise ValueError(f"the name of the actor has {len(name.encode()):,} bytes; the limit is {NAME_MAX}")
             check_namespace(namespace)
-            existing = _existing(options, name, namespace)
+            existing = _existing(options, name, namespace, self._code_digest())
             if existing is not None:
                 return existing
         elif namespace is not None:
@@ -156,6 +157,15 @@ class ActorClass(Generic[T]):
         cls = self.options(**options) if options else self
         return cls.remote(*(args or ()), **(kwargs or {}))
 
+    def _code_digest(self) -> str:
+        """Returns the digests of the class if ``get_if_exists`` may compare them. The libraries check the versions of their own actors."""
+        options = self._default_options
+        if not (options.get("get_if_exists") or options.get("lifetime") == "detached") or self._class_name.startswith(("mobula.", "ray.")):
+            return ""
+        from mobula._calls import code_digest
+
+        return code_digest.digests_of(self._class)
+
     def _describe(self) -> Class:
         if self._description is None:
             self._description = describe(self._class, self._class_name)
@@ -164,6 +174,7 @@ class ActorClass(Generic[T]):
     def _register(self, s: Session, description: Class, capture: Capture | None = None) -> Template:
         options = self._default_options if capture is None else captured(self._default_options, capture)
         template = actor_template(self._class_name, options, description)
+        template.code_digest = self._code_digest()
         return self._code.register(s, template, self._class, self._class_name)
 
     def options(self, **options: Unpack[typed.ActorOptions]) -> ActorClass[T]:
@@ -193,18 +204,34 @@ class ActorClass(Generic[T]):
         return f"ActorClass({self._class.__name__})"
 
 
-def _existing(options: Mapping[str, Any], name: str, namespace: str | None) -> ActorHandle[Any] | None:
+def _existing(options: Mapping[str, Any], name: str, namespace: str | None, digest: str = "") -> ActorHandle[Any] | None:
     """Returns the actor with this name if ``get_if_exists`` is set, or None if the name is free. Raises ValueError if the name is taken."""
     try:
-        handle = get_actor(name, namespace)
+        handle, theirs = look_up(name, namespace)
     except ValueError:
         return None
     if options.get("get_if_exists"):
+        if digest and digest != theirs:
+            _warn_if_different(handle._mobula_id, name, digest, theirs)
         return handle
     raise ActorAlreadyExistsError(
         f"The name {name} (namespace={namespace}) is already taken. Please use a different name or get the existing actor using "
         f"ray.get_actor('{name}', namespace='{namespace}')"
     )
+
+
+@functools.lru_cache(maxsize=1024)  # so that it warns once for each actor
+def _warn_if_different(actor_id: bytes, name: str, ours: str, theirs: str) -> None:
+    import logging
+
+    from mobula._calls import code_digest
+
+    if code_digest.differ(ours, theirs):
+        logging.getLogger("mobula").warning(
+            'mobula: the actor "%s" already exists, and its code differs from the code that this program would start. '
+            "It keeps running its own code. To replace it, kill it and create it again, or use a new name.",
+            name,
+        )
 
 
 def _await_name(handle: ActorHandle[Any], s: Session, name: str, namespace: str | None, get_if_exists: bool) -> ActorHandle[Any]:
@@ -219,7 +246,7 @@ def _await_name(handle: ActorHandle[Any], s: Session, name: str, namespace: str 
     pause = 0.0005
     while True:
         try:
-            found = get_actor(name, namespace)
+            found, _ = look_up(name, namespace)
         except ValueError:
             found = None
         if found is not None:
@@ -321,8 +348,6 @@ class ForeignActorClass:
         options = self._default_options
         name, namespace = options.get("name"), options.get("namespace")
         check_namespace(namespace)
-        if name is not None and (existing := _existing(options, name, namespace)) is not None:
-            return existing
         s = session()
         cls = CrossLanguageClass(self._class_name, self._language, self._executable)
         call = self._call
@@ -335,6 +360,9 @@ class ForeignActorClass:
                 t.options.isolation = ISOLATED  # type: ignore[assignment]
             registered = s.registry.template(t.SerializeToString(deterministic=True))
             self._call = call = Call(s, registered, self._constructor_name, 1, portable=True)
+        # The template is registered first, so that the node can compare its code with that of an existing actor.
+        if name is not None and (existing := _existing(options, name, namespace)) is not None:
+            return existing
         made = call.submit(args, kwargs)
         s.failures.handled((made._id,))  # method calls report a failed creation
         s.hold(made._id)

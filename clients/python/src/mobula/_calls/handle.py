@@ -256,6 +256,11 @@ def limited(handle: ActorHandle[Any], call: Call, args: tuple[Any, ...], kwargs:
 
 def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
     """Returns a handle of the live actor with that name. Raises ValueError when there is none."""
+    return look_up(name, namespace)[0]
+
+
+def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], str]:
+    """Is like `get_actor`, and also returns the digests of the actor's code."""
     if not name:
         raise ValueError("Please supply a non-empty value to get_actor")
     check_namespace(namespace)
@@ -276,7 +281,7 @@ def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
     handle = handle_of_template(found.actor_id, found.template, s)
     if s.adoptions is not None:
         s.adoptions.keep_order(handle)
-    return handle
+    return handle, found.template.code_digest
 
 
 def handle_of_template(actor_id: bytes, template: task_pb2.Template, s: Session | None) -> ActorHandle[Any]:

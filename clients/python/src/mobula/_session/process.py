@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
@@ -57,6 +58,9 @@ class Process:
 
 
 process = Process()
+
+IMPORTED_AT = time.time()
+"""When this process imported the package, in seconds since the epoch."""
 
 
 FILES_WANTED = 65_536
