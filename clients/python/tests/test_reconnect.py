@@ -172,7 +172,7 @@ def test_a_driver_recovers_from_a_restart_of_its_node(
 def test_some_drivers_stay_closed(group: Nodes, how: str, states: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_RECONNECT", "0" if how == "variable" else "1")
     node = None if how == "own node" else group.start("head", "up")
-    mobula.init(address(node) if node else "local", reconnect=how != "option", log_to_driver=False)
+    mobula.init(address(node) if node else "local", reconnect=None if how == "variable" else how != "option", log_to_driver=False)
     if node and how == "stopped job":
         node.must("stop", mobula.get_runtime_context().get_job_id())
     else:

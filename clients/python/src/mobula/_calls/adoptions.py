@@ -52,12 +52,6 @@ class Adoptions:
                 hold._session.check()
             self._ask(owners, hold._id)
 
-    def keep_order(self, handle: ActorHandle[Any]) -> None:
-        """Orders the calls of an actor that was found by its name behind those of a session that is still open."""
-        previous = self._earlier[0]()
-        if previous is not None and not previous.closed and handle._mobula_hold is not None:
-            self._ask(handle, handle._mobula_hold._id)
-
     def _ask(self, owner: _Owner, object_id: bytes) -> None:
         s, key = self._session, id(owner)
         with s.lock:

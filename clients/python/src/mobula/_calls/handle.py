@@ -278,10 +278,7 @@ def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], str]:
     s = session()
     found = ask(get_actor=session_pb2.GetActor(name=name, namespace=namespace or ""), refused=refused, s=s).actor
     s.adopt(found.actor_id + INDEX_0)
-    handle = handle_of_template(found.actor_id, found.template, s)
-    if s.adoptions is not None:
-        s.adoptions.keep_order(handle)
-    return handle, found.template.code_digest
+    return handle_of_template(found.actor_id, found.template, s), found.template.code_digest
 
 
 def handle_of_template(actor_id: bytes, template: task_pb2.Template, s: Session | None) -> ActorHandle[Any]:

@@ -104,8 +104,8 @@ def init(
         namespace: the namespace of named actors. The default is a new namespace.
         priority: the job's priority, from -9 to 9. The waiting work of a job with a higher priority starts first. The default is MOBULA_PRIORITY,
             or else 0.
-        reconnect: whether a program that has joined a running node opens a new session after it has lost that node. It does so unless this is
-            False or MOBULA_RECONNECT is 0. With True or with several addresses, a remote driver waits only seconds for an unreachable node.
+        reconnect: whether a program that has joined a running node opens a new session after it has lost that node. By default it does,
+            unless MOBULA_RECONNECT is 0. With True or with several addresses, a remote driver waits only seconds for an unreachable node.
         runtime_env: the runtime environment of this program's workers.
         object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
         include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in. By default, the node serves it
@@ -255,7 +255,8 @@ def _open(
     printer = Printer()
     quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
     handlers = {"notice": printer.notice, "unhandled": None if quiet else printer.unhandled}
-    hello.reconnects = directory is not None and reconnect is not False and os.environ.get("MOBULA_RECONNECT") != "0"
+    wanted = os.environ.get("MOBULA_RECONNECT") != "0" if reconnect is None else reconnect
+    hello.reconnects = wanted and directory is not None and not submission.is_submitted()
     hello.may_move = hello.reconnects and len(addresses) > 1
     # A node may return with another directory, so "host:port" is looked up each time. "auto" is not, because it may lead to another cluster.
     if len(addresses) < 2 and (gateway or not addresses or addresses[0] == "auto" or not lookup.needs_lookup(addresses[0])):

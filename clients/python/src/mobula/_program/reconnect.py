@@ -15,6 +15,7 @@ from mobula._gen import session_pb2
 from mobula._program.connection_state import watchers
 from mobula._program.dial import Dialer, Opened
 from mobula._session.process import process
+from mobula._session.session import Session
 
 _LOOK_SECONDS = 1.0
 """How often the thread checks the session without being woken. It is also the pause between attempts to move."""
@@ -92,7 +93,7 @@ class Reconnector(threading.Thread):
             if self._switch(new):
                 self._announce(old, new, moves=moves)
                 if moves:
-                    _await_submissions()
+                    _await_submissions(new.session)
                     old.session.queries.notify(session_pb2.Query(leave=True))
             return
 
@@ -163,20 +164,27 @@ def _warn(message: str) -> None:
     logging.getLogger("mobula").warning("mobula: %s", message)
 
 
-def _await_submissions() -> None:
+def _await_submissions(new: Session) -> None:
     """Waits for the calls that may have chosen the old session before the switch.
 
     It looks at the stacks of the threads, because a lock or a counter would make every call slower.
     """
     deadline = time.monotonic() + _SUBMIT_SECONDS
-    running = _submissions()
+    running = _submissions(new)
     while running and time.monotonic() < deadline:
         time.sleep(0.002)
-        running &= _submissions()
+        running &= _submissions(new)
 
 
-def _submissions() -> set[FrameType]:
+def _submissions(new: Session) -> set[FrameType]:
+    """Returns the frames of submissions. A thread that waits in the new session does not count, because the node may answer only after the move."""
     import traceback
 
-    frames = (frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top))
+    frames: list[FrameType] = []
+    tops = sys._current_frames()
+    del tops[threading.get_ident()]  # Otherwise this frame would be in a cycle that keeps the refs of other threads alive.
+    for top in tops.values():
+        stack = [frame for frame, _ in traceback.walk_stack(top)]
+        if not any(f.f_code is Session.wait_for.__code__ and f.f_locals.get("self") is new for f in stack):
+            frames += stack
     return {f for f in frames if f.f_code.co_name in _SUBMITTING_FUNCTIONS and f.f_code.co_filename.startswith(_SUBMITTING_FOLDERS)}

@@ -13,6 +13,11 @@ _PYTHON = "MOBULA_SUBMISSION_PYTHON"
 _OVERRIDE = "RAY_OVERRIDE_JOB_RUNTIME_ENV"
 
 
+def is_submitted() -> bool:
+    """Reports whether this program runs in a submission."""
+    return bool(os.environ.get(_DIRECTORY))
+
+
 def _submitted() -> dict[str, Any]:
     """Returns the fields of the submission's runtime environment. There are none outside of a submission."""
     if not (os.environ.get(_DIRECTORY) and os.environ.get(_CONFIG)):
