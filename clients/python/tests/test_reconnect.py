@@ -244,7 +244,7 @@ def load(*requests: Callable[[int], None]) -> Iterator[None]:
 @BOTH
 def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remote: bool, states: list[str]) -> None:
     head, other = pair(group, remote)
-    actor = Sequence.options(name="kept", lifetime="detached", resources={"head": 1}).remote()
+    actor = Sequence.options(name="kept", lifetime="detached", max_restarts=-1, resources={"head": 1}).remote()
 
     def in_order(caller: int, find: Callable[[], Any]) -> Callable[[int], None]:
         def request(n: int) -> None:
@@ -264,7 +264,7 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
         assert await asyncio.gather(apply.remote(abs, -n), actor.follow.remote(3, n + 1)) == [n, n]
 
     with load(in_order(1, lambda: actor), in_order(2, lambda: mobula.get_actor("kept")), chain, lambda n: asyncio.run(awaited(n))):
-        head.must("drain", other.id)
+        head.must("drain", other.id, "--timeout=1m")
         await_node(head)
     assert states == ["connected", "draining", "connected"]
 
@@ -285,7 +285,7 @@ def test_work_that_spans_a_move_finishes(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
     held, argument = mobula.put(0), SlowToPickle()
     with ThreadPoolExecutor() as pool:
-        drain = pool.submit(head.must, "drain", other.id)
+        drain = pool.submit(head.must, "drain", other.id, "--timeout=1m")
         await_state("draining")
         assert get(apply.remote(abs, held)) == 0  # A program that holds a ref stays.
         nested, sleeping = mobula.put([mobula.put(3)]), apply.remote(lambda: [time.sleep(0.1) for _ in range(6000)])
@@ -369,7 +369,7 @@ def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
         return False
 
     with load(request, request):
-        head.must("drain", other.id)
+        head.must("drain", other.id, "--timeout=1m")
         await_node(head)
     restart(head)
     eventually(answers, pause=0.2)

@@ -40,7 +40,7 @@ func main() {
     defer stop()
     model := NewCounterRemote(ctx, 0, mobula.Name("model-"+os.Getenv("RELEASE")), mobula.GetIfExists(), mobula.Detached(), mobula.MaxRestarts(-1))
     for requests := bufio.NewScanner(os.Stdin); requests.Scan(); {
-        n, err := mobula.Get(ctx, model.AddRemote(ctx, 0))
+        n, err := model.AddRemote(ctx, 0).Get(ctx)
         if err != nil { panic(err) }
         fmt.Println(n)
     }

@@ -174,6 +174,8 @@ def _actor_died(v: pb.ErrorValue) -> x.RayError:
         cause = cause.cause
     if cause.kind == pb.ERROR_KIND_TASK_FAILED:
         e = x.ActorDiedError(_task_error(cause))
+        if v.hint and v.hint not in e.error_msg:
+            e.error_msg += f"\nHint: {v.hint}."
     else:
         if cause.kind == pb.ERROR_KIND_UNSCHEDULABLE:
             return _plain(x.ActorUnschedulableError, v, "The actor is not schedulable: ")  # type: ignore[no-any-return]
