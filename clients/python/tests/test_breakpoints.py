@@ -167,7 +167,7 @@ def test_stepping_stays_out_of_the_runtime_and_leaves_nothing_in_the_worker() ->
     held = mobula.remote(type("Held", (), {})).options(name="held", num_cpus=0).remote()
     ref = mobula.remote(nested).remote([held])
     del held
-    output = debug("where\ninteract\n" + "step\n" * 5)
+    output = debug("where\ndisplay 1\ninteract\n" + "step\n" * 5)
     assert output.endswith("The task has finished.\n") and "not available" in output and "mobula/_" not in output
     assert mobula.get([ref, mobula.remote(lambda: sys.gettrace()).remote()], timeout=SECONDS) == [3, None]
 

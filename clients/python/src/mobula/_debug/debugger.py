@@ -57,7 +57,16 @@ class Debugger(pdb.Pdb):
             self._closed = True
             self.clear_all_breaks()  # they are global, so the worker's next debugger would find them
             self._stop_tracing()
+            self._drop_frames()
             self._channel.finish(reason)
+
+    def _drop_frames(self) -> None:
+        """Breaks the cycles through ``f_trace``, which would keep the task's refs and handles alive. pdb's fields differ between versions."""
+        for name, value in list(vars(self).items()):
+            if isinstance(value, FrameType):
+                setattr(self, name, None)
+            elif isinstance(value, dict) and any(isinstance(key, FrameType) for key in value):
+                value.clear()
 
     def _stop_tracing(self) -> None:
         self._outermost = None
