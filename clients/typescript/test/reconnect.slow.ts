@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
-import { readdirSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
@@ -7,14 +9,21 @@ import { runInNewContext } from "node:vm";
 
 import { session } from "../src/calls.js";
 import * as mobula from "../src/index.js";
+import { installPackage } from "./cluster.js";
 import { eventually } from "./framework.js";
-import { add, durable, type Journal, Journals, type Node, reaches, recordStates, startNodes, underLoad } from "./service.js";
+import { add, durable, type Journal, Journals, type Node, reaches, recordStates, startNodes, TOKEN, underLoad } from "./service.js";
 
 const ROLES = ["third", "old", "new"];
 
-async function initRemotely(head: Node, nodes: readonly Node[]): Promise<void> {
-  const [token] = (await head.run("api-token", "create", "--role", "submit")).split("\n");
-  Object.assign(process.env, { RAY_AUTH_TOKEN: token, NO_PROXY: "*" });
+// The workers of a remote driver import the package from the directory in which their node was started.
+const home = mkdtempSync(join(tmpdir(), "mobula-test-"));
+installPackage(join(home, "node_modules", "mobula"));
+process.chdir(home);
+process.setMaxListeners(100); // Each node has a listener for the exit.
+process.once("exit", () => rmSync(home, { recursive: true, force: true }));
+
+async function initRemotely(nodes: readonly Node[]): Promise<void> {
+  Object.assign(process.env, { RAY_AUTH_TOKEN: TOKEN, NO_PROXY: "*" });
   await mobula.init({ address: nodes.map(({ remote }) => remote).join(), project: false, namespace: "shop" });
 }
 
@@ -27,7 +36,7 @@ for (const [owner, ownerRole] of ROLES.entries()) {
       const placed = durable.options({ scheduling: { nodeId: nodes[host]?.id ?? "", soft: true } });
       await mobula.get(placed.remote().echo.remote(1));
       await mobula.shutdown();
-      await initRemotely(head, [old, next]);
+      await initRemotely([old, next]);
       const states = recordStates(t);
       const journal = (owner + host) % 2 ? durable.remote() : await mobula.getActor<Journal>("journal");
       await underLoad(journal, () => head.run("drain", old.id, "--timeout", "60s"));
@@ -35,6 +44,14 @@ for (const [owner, ownerRole] of ROLES.entries()) {
     });
   }
 }
+
+test("a service leaves a draining node without a failed or reordered call", async (t) => {
+  const [head, member] = (await startNodes(t, 2)) as [Node, Node];
+  await mobula.init({ address: `${head.directory}-missing, ${member.directory}, ${head.directory}` });
+  const states = recordStates(t);
+  await underLoad(durable.remote(), () => head.run("drain", member.id, "--timeout", "60s"));
+  assert.deepEqual(states, ["draining", "connected"]);
+});
 
 test("a batch program stays on a draining node", async (t) => {
   const [head, member] = (await startNodes(t, 2)) as [Node, Node];
@@ -49,8 +66,8 @@ test("a batch program stays on a draining node", async (t) => {
 
 test("a remote service keeps nothing of the sessions that it has lost", async (t) => {
   setFlagsFromString("--expose-gc");
-  const [head, ...members] = (await startNodes(t, 3)) as [Node, Node, Node];
-  await initRemotely(head, members);
+  const [, ...members] = (await startNodes(t, 3)) as [Node, Node, Node];
+  await initRemotely(members);
   const journal = durable.remote();
   const descriptors = () => readdirSync("/dev/fd").length;
   const lost: WeakRef<object>[] = [];

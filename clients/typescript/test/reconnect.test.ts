@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { splitAddresses } from "../src/driver.js";
 import * as mobula from "../src/index.js";
-import { add, durable, Journals, type Node, nap, reaches, recordStates, startNodes, underLoad } from "./service.js";
+import { add, durable, Journals, type Node, nap, reaches, recordStates, startNodes } from "./service.js";
 
 test("after a restart of its node, a driver has lost its refs and keeps its detached actors", async (t) => {
   const [node] = (await startNodes(t, 1)) as [Node];
@@ -31,14 +31,6 @@ test("after a restart of its node, a driver has lost its refs and keeps its deta
   await mobula.init({ address: node.directory, reconnect: false });
   await node.kill();
   await reaches("closed");
-});
-
-test("a service leaves a draining node without a failed or reordered call", async (t) => {
-  const [head, member] = (await startNodes(t, 2)) as [Node, Node];
-  await mobula.init({ address: `${head.directory}-missing, ${member.directory}, ${head.directory}` });
-  const states = recordStates(t);
-  await underLoad(durable.remote(), () => head.run("drain", member.id, "--timeout", "60s"));
-  assert.deepEqual(states, ["draining", "connected"]);
 });
 
 test("a list of addresses has addresses of one kind", () => {

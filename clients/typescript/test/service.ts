@@ -2,6 +2,9 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
 import { type AddressInfo, createServer } from "node:net";
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -33,22 +36,28 @@ const measure = mobula.remote("measure", async ([ref]: [mobula.Ref<Uint8Array>],
   mobula.get(journal.echo.remote((await mobula.get(ref)).length)),
 );
 
+export const TOKEN = "a-token-that-all-nodes-of-this-test-accept";
+
 /** A node, with the address of its gateway. */
 export type Node = NodeProcess & { readonly remote: string };
 
 /** Starts a head and its members. They are killed after the test. */
 export async function startNodes(t: TestContext, count: number): Promise<Node[]> {
   const nodes: Node[] = [];
+  const secret = join(mkdtempSync(join(tmpdir(), "mobula-test-")), "secret");
+  writeFileSync(secret, TOKEN, { mode: 0o600 });
   t.after(async () => {
     await mobula.shutdown();
     await Promise.all(nodes.map((node) => node.kill()));
+    rmSync(dirname(secret), { recursive: true });
   });
   while (nodes.length < count) {
     const server = createServer().listen(0, "127.0.0.1");
     await once(server, "listening");
     const { port } = server.address() as AddressInfo;
     await once(server.close(), "close");
-    const args = [...(nodes[0]?.joinArguments() ?? ["up"]), "--listen", "127.0.0.1", "--cpus", "1", "--dashboard-port", String(port)];
+    const command = nodes[0]?.joinArguments().slice(0, 2) ?? ["up"];
+    const args = [...command, "--secret-file", secret, "--listen", "127.0.0.1", "--cpus", "1", "--dashboard-port", String(port)];
     nodes.push(Object.assign(await new NodeProcess(findProgram(), args).ready(), { remote: `mobula://127.0.0.1:${port}` }));
   }
   return nodes;
