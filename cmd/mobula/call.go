@@ -64,7 +64,7 @@ If neither --address nor MOBULA_ADDRESS names a node, the command starts one for
 			if at != "" {
 				options = append(options, mobula.WithAddress(at))
 			}
-			ctx, stop, err := mobula.Init(cmd.Context(), options...)
+			ctx, stop, err := mobula.Init(cmd.Context(), append(options, mobula.WithReconnect(false))...)
 			if err != nil {
 				return err
 			}

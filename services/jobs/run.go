@@ -152,7 +152,7 @@ func (r *run) connect(ctx context.Context) (session context.Context, closeSessio
 	defer cancel()
 	for pause := backoff.New(retryFirst, retryMax); ; {
 		session, closeSession, err := mobula.Init(r.service.running, mobula.WithPriority(r.record.Request.Priority()),
-			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()), mobula.WithOutput(nil))
+			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()), mobula.WithOutput(nil), mobula.WithReconnect(false))
 		if early := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED); !early || !pause.Wait(pending) {
 			return session, closeSession, err
 		}

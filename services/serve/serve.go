@@ -64,7 +64,7 @@ func Run(ctx context.Context, c Config) error {
 	tracer, _ := telemetry.Open(ctx, telemetry.Config{Role: "proxy"}) // Init reports the same error.
 	defer tracer.Close(context.WithoutCancel(ctx))                    //nolint:errcheck // the exporter reports its failures
 	p.SetTracer(tracer)
-	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(c.Address), mobula.WithNamespace(keyspace.Serve), mobula.WithOutput(nil))
+	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(c.Address), mobula.WithNamespace(keyspace.Serve), mobula.WithOutput(nil), mobula.WithReconnect(false))
 	if err != nil {
 		return err
 	}

@@ -15,15 +15,15 @@ import (
 	"github.com/mobula-dev/mobula/internal/registry"
 )
 
-// chooseNode decides which node the program uses, and starts a relay if that node is on another machine.
+// startRelay starts a relay if the node is on another machine.
 //
 // If only RAY_ADDRESS says "ray://", the server may be Ray's own. The rule of chooseAddress then applies, unless a gateway has refused the token.
-func (c *initConfig) chooseNode(ctx context.Context) (err error) {
+func (c *initConfig) startRelay(ctx context.Context, failover bool) (err error) {
 	mayBeRays := !c.hasAddress && os.Getenv("MOBULA_ADDRESS") == ""
-	if c.address = chooseAddress(ctx, c); !relay.IsRemote(c.address) {
+	if !relay.IsRemote(c.address) {
 		return nil
 	}
-	c.relay, err = relay.Start(ctx, c.address)
+	c.relay, err = relay.Start(ctx, c.address, failover)
 	e, failed := errors.AsType[*core.Error](err)
 	if !failed || !mayBeRays || !strings.HasPrefix(c.address, "ray://") || e.Value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED {
 		return err
@@ -33,6 +33,21 @@ func (c *initConfig) chooseNode(ctx context.Context) (err error) {
 	}
 	c.address = ""
 	return nil
+}
+
+// splitAddresses returns the addresses in a comma-separated list. An empty text gives one empty address.
+func splitAddresses(text string) ([]string, error) {
+	if _, err := os.Stat(strings.TrimPrefix(text, "unix:")); err == nil || !strings.Contains(text, ",") {
+		return []string{text}, nil
+	}
+	addresses := strings.Split(text, ",")
+	for i := range addresses {
+		addresses[i] = strings.TrimSpace(addresses[i])
+		if a := addresses[i]; a == "" || a == "local" || a == registry.Auto || relay.IsRemote(a) != relay.IsRemote(addresses[0]) {
+			return nil, errors.New("in a list of addresses, either each names a node on this machine, or each begins with mobula://, mobulas:// or ray://")
+		}
+	}
+	return addresses, nil
 }
 
 // closeRelay stops the relay, if there is one.

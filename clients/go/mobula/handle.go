@@ -37,11 +37,15 @@ func (h Handle) WaitReady(ctx context.Context) error {
 	if err := h.check(); err != nil {
 		return public(err)
 	}
-	rt, err := core.RuntimeOf(ctx, h.actor.Object.Session())
+	a, err := core.Follow(ctx, h.actor)
 	if err != nil {
 		return public(err)
 	}
-	_, err = core.Get[any](ctx, rt, h.actor.Object)
+	rt, err := core.RuntimeOf(ctx, a.Object.Session())
+	if err != nil {
+		return public(err)
+	}
+	_, err = core.Get[any](ctx, rt, a.Object)
 	return public(err)
 }
 
@@ -75,7 +79,11 @@ func kill(a Actor, noRestart bool) error {
 	if err := h.check(); err != nil {
 		return public(err)
 	}
-	return public(h.actor.Object.Session().Kill(h.actor, noRestart))
+	current, err := core.Follow(context.Background(), h.actor)
+	if err != nil {
+		return public(err)
+	}
+	return public(current.Object.Session().Kill(current, noRestart))
 }
 
 // MobulaEncodeRef lets handles be sent inside values. It is for the codec.

@@ -22,7 +22,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
-	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/relay"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
@@ -42,6 +41,7 @@ type InitOption func(*initConfig)
 type initConfig struct {
 	address    string
 	hasAddress bool
+	reconnect  *bool // nil without WithReconnect
 	namespace  string
 	priority   string // empty without WithPriority
 	cpus       float64
@@ -94,6 +94,8 @@ func (c *initConfig) ofNode() []string {
 // "mobula://HOST", "mobulas://HOST" (with TLS) and "ray://HOST:10001" make the program a remote driver of a cluster on other machines. That needs
 // the mobula program on PATH or in MOBULA_BINARY, and a token in RAY_AUTH_TOKEN or ~/.ray/auth_token. The workers get none of this machine's
 // variables and files, except those of WithWorkerEnv and WithWorkingDir. See also WithWorkerExecutable.
+//
+// Several addresses of one cluster are separated by commas. The program uses the first that answers, and moves on when that node is lost or drained.
 func WithAddress(address string) InitOption {
 	return func(c *initConfig) { c.address, c.hasAddress = address, true }
 }
@@ -164,7 +166,12 @@ func (c *initConfig) sendWorkingDir(h *mobulav1.Hello, nodeDir string) error {
 
 // WithOutput sends worker output and the runtime's warnings to w. The default is standard error, and nil discards them.
 func WithOutput(w io.Writer) InitOption {
-	return func(c *initConfig) { c.output, c.quiet = w, w == nil }
+	return func(c *initConfig) {
+		c.output, c.quiet = w, w == nil
+		if _, isFile := w.(*os.File); !isFile && w != nil {
+			c.output = &serialWriter{w: w}
+		}
+	}
 }
 
 // closeTimeout bounds the end of a session when Init's stop is called.
@@ -197,43 +204,25 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 	if err := cause.Of(ctx); err != nil {
 		return ctx, func() {}, public(fmt.Errorf("start a session: %w", err))
 	}
-	if err := c.chooseNode(ctx); err != nil {
-		return ctx, func() {}, public(err)
-	}
 	c.inheritSubmission()
-	if unused := c.ofNode(); c.address != "" && len(unused) > 0 && !c.quiet {
-		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which got its settings from mobula up", strings.Join(unused, ", "), c.address))
-	}
 	var background sync.WaitGroup
 	if !c.quiet {
 		background.Go(lateInits)
 		defer background.Wait()
 	}
-	reportRaces := func() {}
-	if c.relay == nil { // The reports are files on the workers' machine.
-		reportRaces = gotest.WatchRaces(c.workerEnv)
-	}
-	rt, closeNode, err := connect(ctx, &c)
+	cn := &connector{config: c}
+	rt, err := cn.start(ctx)
 	if err != nil {
-		c.closeRelay()
+		cn.release()
 		return ctx, func() {}, public(err)
 	}
 	core.Enter(rt)
-	if c.address != "" && c.relay == nil {
-		reportToSubmission(rt.Session.Job())
-	}
 	var once sync.Once
 	stop = func() {
 		once.Do(func() {
 			core.Leave(rt)
-			rt.Metrics.Close()
-			defer reportRaces()
-			defer c.closeRelay()
-			end, cancel := context.WithTimeout(context.Background(), closeTimeout)
-			defer cancel()
-			if err := errors.Join(rt.Session.Close(end, core.DescribePanic()), closeNode(end), rt.Tracer.Close(end)); err != nil && !c.quiet {
-				core.Warn("end of session: " + err.Error())
-			}
+			defer cn.release()
+			cn.driver.Close(core.DescribePanic())
 		})
 	}
 	if err := rt.Connect(ctx); err != nil {
@@ -244,16 +233,11 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 }
 
 // connect opens the session, starting a node for it if there is no address.
-func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Context) error, error) {
+func connect(ctx context.Context, c *initConfig, cfg session.Config) (*core.Runtime, func(context.Context) error, error) {
 	priority, err := c.jobPriority()
 	if err != nil {
 		return nil, nil, err
 	}
-	executable, err := c.openExecutable(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	cfg := session.Config{Hello: hello(c), Executable: executable}
 	cfg.Hello.Priority = priority
 	var p *printer
 	if !c.quiet {
@@ -271,7 +255,6 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 		s, closeNode, err = embed(ctx, c, cfg)
 	}
 	if err != nil {
-		_ = executable.Close() // closed already if the session had it
 		return nil, nil, err
 	}
 	if priority != 0 && !s.Welcome().GetPriorities() {

@@ -3,6 +3,7 @@ package mobula
 import (
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,19 @@ const noticesMax = 256
 
 // outputTimeout is how long the program waits for worker output to be written, at points where the program may exit next.
 const outputTimeout = 2 * time.Second
+
+// serialWriter lets the sessions of a driver share a writer that is not safe for concurrent use.
+type serialWriter struct {
+	mu sync.Mutex // is held during a write
+	w  io.Writer
+}
+
+// Write implements io.Writer.
+func (s *serialWriter) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.w.Write(p)
+}
 
 // printer writes notices from its own goroutine, so that a blocked output stops nothing else. The goroutine exits when the session closes.
 type printer struct {

@@ -190,7 +190,7 @@ func waitRefs[R AnyRef](ctx context.Context, refs []R, k int, timeout time.Durat
 		timed, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	if _, err := rt.Session.Wait(timed, objects, k, core.Blocker(ctx, rt)); err != nil && ctx.Err() != nil {
+	if err := session.WaitAcross(timed, objects, k, core.Blocker(ctx, rt)); err != nil && ctx.Err() != nil {
 		return err
 	}
 	return nil

@@ -198,7 +198,9 @@ func (e *Encoder) ref(r Ref) error {
 		return nil
 	}
 	if r.Session != nil && e.sender != nil && r.Session != e.sender {
-		return &TypeError{Reason: errOtherSession.Error(), Err: errOtherSession}
+		if err := r.adopt(e.sender); err != nil {
+			return &TypeError{Reason: err.Error(), Err: err}
+		}
 	}
 	index := len(e.refs) / id.ObjectSize
 	if index > math.MaxUint32 {
@@ -218,6 +220,23 @@ func (e *Encoder) ref(r Ref) error {
 	e.meta = appendExtHeader(e.meta, extActor, 4+len(r.Class))
 	e.meta = append(appendU32(e.meta, uint32(index)), r.Class...)
 	return nil
+}
+
+// adoptable is a Ref.Hold whose object a later session of the same driver can use. For any other sender, the new hold is nil.
+type adoptable interface {
+	AdoptedBy(sender any, isActor bool) (oid id.Object, hold any, err error)
+}
+
+// adopt replaces a ref of another session by one that the sender can use.
+func (r *Ref) adopt(sender any) (err error) {
+	earlier, ok := r.Hold.(adoptable)
+	if !ok {
+		return errOtherSession
+	}
+	if r.ID, r.Hold, err = earlier.AdoptedBy(sender, r.Kind == RefActor); r.Hold == nil && err == nil {
+		return errOtherSession
+	}
+	return err
 }
 
 // wrap turns what was written since start into the payload of an extension. Payloads wrapped so are small: their large

@@ -69,6 +69,7 @@ func Begin(ctx context.Context, f *Func, args int, options []Option) *Call {
 		c.err = fmt.Errorf("%s: %d arguments; the limit is %d", f.Name, args, argsMax)
 		return c
 	}
+	c.rt = c.rt.beginSubmit()
 	c.enc, _ = encoders.Get().(*codec.Encoder)
 	c.enc.Reset()
 	c.enc.SentBy(c.rt.Session)
@@ -83,10 +84,8 @@ func BeginMethod(ctx context.Context, a *session.Actor, f *Func, args int, optio
 	case c.err != nil:
 	case a == nil:
 		c.err = errors.New("the actor handle is empty: get one from a constructor's stub, or receive one in a value")
-	case a.Object.Session() != c.rt.Session:
-		c.err = errors.New("the actor handle belongs to another session")
 	default:
-		c.actor = a
+		c.actor, c.err = adoptActor(ctx, c.rt, a)
 	}
 	return c
 }
@@ -146,8 +145,10 @@ func (c *Call) ArgObject(o *session.Object) {
 		c.err = fmt.Errorf("argument %s of %s: the ref is empty", c.param(), c.f.Name)
 		return
 	case o.Session() != c.rt.Session:
-		c.err = fmt.Errorf("argument %s of %s: the ref belongs to another session", c.param(), c.f.Name)
-		return
+		if o, c.err = session.Adopt(c.ctx, c.rt.Session, o, false); c.err != nil {
+			c.err = fmt.Errorf("argument %s of %s: %w", c.param(), c.f.Name, c.err)
+			return
+		}
 	}
 	c.enc.Nil()
 	c.refs = append(c.refs, session.RefArg{Position: c.at, Object: o})
@@ -206,6 +207,7 @@ func (c *Call) SubmitStream() (*session.Stream, error) {
 // submit returns the results of a call, or its stream. Its depth below the user's code must match the skip count that runtime.Callers gets.
 func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	if c.enc != nil {
+		defer c.rt.endSubmit()
 		defer giveBack(c.enc)
 	}
 	if c.err != nil {

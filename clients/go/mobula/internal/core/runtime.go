@@ -29,8 +29,11 @@ type Runtime struct {
 	CatchUp func()
 	// AnyRef builds the public type of a ref or a handle that is decoded into an empty interface.
 	AnyRef func(codec.RefSource, codec.Ref) (any, error)
+	// Driver replaces the session when that is necessary; nil in a worker.
+	Driver *Driver
 
-	watch watches
+	watch      watches
+	submitting atomic.Int64 // the calls and puts that are under way, if the driver may move
 }
 
 // Worker is the client's view of the worker that it runs in.
@@ -70,7 +73,7 @@ func Leave(rt *Runtime) {
 func choose() {
 	var first *Runtime
 	for _, rt := range opened.all {
-		if rt.Session.Err() == nil {
+		if rt.Session.Err() == nil || rt.Driver != nil && len(rt.Driver.Addresses) > 0 && rt.Driver.State().State != Closed {
 			current.Store(rt)
 			return
 		}
@@ -111,9 +114,9 @@ func WithTask(ctx context.Context, rt *Runtime, t *Task) context.Context {
 // From returns the runtime and the task of a context; the runtime is the default one when it carries none.
 func From(ctx context.Context) (*Runtime, *Task) {
 	if s, ok := ctx.Value(contextKey{}).(*scope); ok {
-		return s.rt, s.task
+		return s.rt.latest(), s.task
 	}
-	return Default(), nil
+	return Default().latest(), nil
 }
 
 // Task is a task or a method call that runs in this process.

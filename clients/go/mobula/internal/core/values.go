@@ -17,6 +17,8 @@ import (
 
 // Put stores a value as an object.
 func Put[T any](ctx context.Context, rt *Runtime, v T) (*session.Object, error) {
+	rt = rt.beginSubmit()
+	defer rt.endSubmit()
 	return rt.put(ctx, func(e *codec.Encoder) error { return encode(e, v) })
 }
 

@@ -57,12 +57,16 @@ type Process struct {
 }
 
 // Start starts a relay, and waits until it has connected. Unless ctx is done first, the error is a *core.Error.
-func Start(ctx context.Context, address string) (*Process, error) {
+// With failover, the relay gives up a broken connection within seconds.
+func Start(ctx context.Context, address string, failover bool) (*Process, error) {
 	program, err := exec.LookPath(cmp.Or(os.Getenv(envBinary), "mobula"))
 	if err != nil {
 		return nil, failure(mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, installHint, "a remote driver needs the mobula program: %v", err)
 	}
 	cmd := exec.Command(program, "relay", address) //nolint:noctx // The relay outlives ctx.
+	if failover {
+		cmd.Env = append(os.Environ(), "MOBULA_RELAY_FAILOVER=1")
+	}
 	p := &Process{exited: make(chan struct{})}
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {

@@ -103,6 +103,7 @@ func (r *releases) flush() {
 	ids, unpin, forget := r.ids, r.unpin, r.forget
 	r.ids, r.unpin, r.forget, r.armed = nil, nil, nil, false
 	r.mu.Unlock()
+	r.s.adoptions.released(ids)
 	unpin = r.s.store.forget(ids, r.s.store.forget(forget, unpin))
 	const most = 40_000 * id.ObjectSize
 	for len(unpin) > 0 {

@@ -192,6 +192,6 @@ func (r *Remote) lostError(why error) *mobulav1.ErrorValue {
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
 		Message:   fmt.Sprintf("the session with %s, through the relay (pid %d), ended: %v", r.Address, r.s.welcome.GetNodePid(), why),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-		Hint:      "check that the cluster is running, and run the program again",
+		Hint:      "check that the cluster is running, and submit the work again",
 	}
 }

@@ -51,6 +51,10 @@ type Config struct {
 	Opened func(*Session)
 	// Notice is called for each Notice, by the reading goroutine; nil drops them.
 	Notice func(*mobulav1.Notice)
+	// Driver is equal for the sessions that may adopt each other's objects. It is nil unless the driver reconnects.
+	Driver any
+	// Drain receives the steps of the node's drain, as far as it has room.
+	Drain chan<- mobulav1.Notice_Drain
 }
 
 // Session is an open session.
@@ -68,7 +72,8 @@ type Session struct {
 	remote *Remote // nil if the node is on this machine
 
 	mu        sync.Mutex
-	err       error // why the session ended; guarded by mu, as are all below
+	err       error                // why the session ended; guarded by mu, as are all below
+	lost      *mobulav1.ErrorValue // set if the session was lost before it was closed; its refs keep that error
 	sequence  uint64
 	pending   pending
 	wanted    map[id.Object]*want // objects asked for by Get
@@ -81,9 +86,10 @@ type Session struct {
 	consumed  uint64 // total bytes of results that were consumed
 	granted   uint64 // total of result bytes that the node was granted
 
-	releases releases
-	done     chan struct{} // closed when the reading goroutine has ended
-	closing  atomic.Bool
+	releases  releases
+	adoptions adoptions
+	done      chan struct{} // closed when the reading goroutine has ended
+	closing   atomic.Bool
 }
 
 // want is a requested object, with every handle that waits for it.
@@ -236,6 +242,11 @@ func (s *Session) Kick() { s.conn.Kick() }
 // Close closes the session gracefully. Releases and all other pending frames are sent first.
 // If failure is not empty, the driver's job fails with that text.
 func (s *Session) Close(ctx context.Context, failure string) error {
+	s.mu.Lock()
+	if s.err != nil && s.config.Driver != nil {
+		s.lost = s.lostError()
+	}
+	s.mu.Unlock()
 	if s.closing.Swap(true) {
 		<-s.done
 		return nil
@@ -274,6 +285,7 @@ func (s *Session) readLoop() {
 	s.fail(err)
 	s.conn.DropFiles()
 	s.store.close()
+	s.adoptions.close()
 }
 
 // readBatch handles every frame of one read, under one hold of mu where that is possible.
@@ -321,9 +333,7 @@ func (s *Session) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 		if err := n.UnmarshalVT(payload); err != nil {
 			return err
 		}
-		if s.config.Notice != nil {
-			s.config.Notice(n)
-		}
+		routeNotice(s, n)
 		return nil
 	case mobulav1.FrameKind_FRAME_KIND_GOODBYE:
 		var g mobulav1.Goodbye
@@ -339,6 +349,21 @@ func (s *Session) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 			return s.config.Worker.Frame(kind, payload)
 		}
 		return &wire.ProtocolError{Reason: "unknown frame"}
+	}
+}
+
+// routeNotice passes a notice to the part that it concerns.
+func routeNotice(s *Session, n *mobulav1.Notice) {
+	switch {
+	case len(n.GetAlias()) == 2*id.TaskSize:
+		s.adoptions.addAlias(n.GetAlias())
+	case n.GetDrain() != mobulav1.Notice_DRAIN_UNSPECIFIED:
+		select {
+		case s.config.Drain <- n.GetDrain():
+		default:
+		}
+	case s.config.Notice != nil:
+		s.config.Notice(n)
 	}
 }
 
@@ -379,6 +404,9 @@ func (s *Session) fail(err error) {
 
 // lostError says that the session ended before an answer came.
 func (s *Session) lostError() *mobulav1.ErrorValue {
+	if s.lost != nil {
+		return proto.CloneOf(s.lost)
+	}
 	if s.closing.Load() {
 		return &mobulav1.ErrorValue{
 			Kind:      mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED,
@@ -397,7 +425,7 @@ func (s *Session) lostError() *mobulav1.ErrorValue {
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
 		Message:   fmt.Sprintf("the connection to the node manager (pid %d) ended: %v", s.welcome.GetNodePid(), cmp.Or(s.err, s.conn.Err())),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-		Hint:      "the node's log says why it stopped; start a node and run the program again",
+		Hint:      "the node's log says why it stopped; submit the work again when a node runs",
 	}
 }
 

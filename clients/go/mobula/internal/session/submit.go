@@ -192,18 +192,22 @@ func (s *Session) Kill(a *Actor, noRestart bool) error {
 	return s.tell(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: aid[:], NoRestart: noRestart})
 }
 
-// Query asks the node something and waits for the reply.
-func (s *Session) Query(ctx context.Context, q *mobulav1.Query) (*mobulav1.Reply, error) {
-	ch := make(chan *mobulav1.Reply, 1)
-	s.mu.Lock()
+// startQueryLocked appends a query to the connection, and returns the channel that gets its reply.
+func startQueryLocked(s *Session, q *mobulav1.Query) (<-chan *mobulav1.Reply, error) {
 	if s.err != nil {
-		s.mu.Unlock()
 		return nil, &LostError{Value: s.lostError()}
 	}
+	ch := make(chan *mobulav1.Reply, 1)
 	s.queryID++
 	q.Id = s.queryID
 	s.queries[q.Id] = ch
-	err := s.sendLocked(mobulav1.FrameKind_FRAME_KIND_QUERY, q)
+	return ch, s.sendLocked(mobulav1.FrameKind_FRAME_KIND_QUERY, q)
+}
+
+// Query asks the node something and waits for the reply.
+func (s *Session) Query(ctx context.Context, q *mobulav1.Query) (*mobulav1.Reply, error) {
+	s.mu.Lock()
+	ch, err := startQueryLocked(s, q)
 	s.mu.Unlock()
 	if err != nil {
 		return nil, err
