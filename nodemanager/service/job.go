@@ -21,14 +21,13 @@ import (
 // job is the work of one driver, as far as this node takes part in it. Each component that keeps data for a job has its own field.
 type job struct {
 	lifecycle.Job
-	id         id.Job
-	namespace  string
-	program    string
-	language   mobulav1.Language
-	started    int64 // wall clock, in Unix nanoseconds
-	ownsNode   bool  // the node exits when the job ends
-	reconnects bool  // the driver reconnects, so the job may need actors and objects of a draining node
-	sched      *scheduler.Job
+	id        id.Job
+	namespace string
+	program   string
+	language  mobulav1.Language
+	started   int64 // wall clock, in Unix nanoseconds
+	ownsNode  bool  // the node exits when the job ends
+	sched     *scheduler.Job
 
 	driver     *session   // nil after the driver has exited; the session of driverLink if the driver is on another node
 	driverLink *link      // leads to the driver's node, possibly through other nodes; nil on the driver's node
@@ -104,6 +103,7 @@ type jobSpillback struct {
 	selection   nodeSelection
 	spread      spreadState
 	cycles      jobCycles
+	reconnects  bool               // the driver reconnects, so the job may open links to draining nodes
 	closedLinks map[id.Node][]byte // the ids of the links that have closed since the job last opened one to each node
 }
 

@@ -148,7 +148,8 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "a Python driver must name the interpreter of its workers in worker_args")
 	}
 	j := &job{
-		namespace: h.GetNamespace(), program: h.GetProgram(), language: h.GetLanguage(), started: time.Now().UnixNano(), reconnects: h.GetReconnects(),
+		namespace: h.GetNamespace(), program: h.GetProgram(), language: h.GetLanguage(), started: time.Now().UnixNano(),
+		spillback: jobSpillback{reconnects: h.GetReconnects()},
 		code:      jobCode{functions: make(map[string]uint64, len(h.GetFunctions())), shipped: newShippedCode()},
 		budget:    jobBudget{maxTasks: jt.cfg.JobTasks, priority: h.GetPriority()},
 		workers:   jobWorkers{args: h.GetWorkerArgs(), dir: h.GetWorkingDir(), driverDir: h.GetWorkingDir(), env: h.GetWorkerEnv(), envs: make(map[string]map[string]string)},

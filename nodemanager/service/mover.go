@@ -80,7 +80,7 @@ func (mv *driverMover) advance(s *session, m *driverMove) {
 // askToCollect asks the processes that may hold the awaited objects to collect their garbage. A peer passes that on to its clients.
 func (mv *driverMover) askToCollect(driver *session, m *driverMove) {
 	for _, s := range mv.loop.allSessions() {
-		if s == driver || m.left && (s.job == driver.job || s.link != nil && s.job.reconnects) {
+		if s == driver || m.left && (s.job == driver.job || s.link != nil && s.job.spillback.reconnects) {
 			mv.loop.send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect))
 		}
 	}

@@ -150,7 +150,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 
 // dial connects to the peer of a link, and opens the link's session.
 func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
-	hello.Reconnects = l.job.reconnects // The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
+	hello.Reconnects = l.job.spillback.reconnects // The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
 	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
 	defer cancel()
 	nc, err := dialPeer(ctx, pl.shared, l.node, l.address, ProtocolSession)
