@@ -7,6 +7,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/mobula-dev/mobula/codegen/model"
 )
@@ -290,6 +291,19 @@ func (f *file) means(name string) bool {
 	}
 }
 
+// duration returns the expression for a duration, in the largest unit that divides it.
+func (f *file) duration(d time.Duration) string {
+	for _, unit := range []struct {
+		name string
+		size time.Duration
+	}{{"Hour", time.Hour}, {"Minute", time.Minute}, {"Second", time.Second}, {"Millisecond", time.Millisecond}} {
+		if d != 0 && d%unit.size == 0 {
+			return fmt.Sprintf("%d * %s.%s", d/unit.size, f.use("time", "time"), unit.name)
+		}
+	}
+	return strconv.FormatInt(int64(d), 10)
+}
+
 // options writes options.
 func (f *file) options(o model.Options) {
 	var out []string
@@ -323,6 +337,12 @@ func (f *file) options(o model.Options) {
 			quoted = append(quoted, strconv.Quote(n))
 		}
 		add("%s(%s)", f.mobula("RetryErrors"), strings.Join(quoted, ", "))
+	}
+	if o.RetryDelay != nil {
+		add("%s(%s)", f.mobula("RetryDelay"), f.duration(time.Duration(*o.RetryDelay)))
+	}
+	if o.TimeLimit != nil {
+		add("%s(%s)", f.mobula("TimeLimit"), f.duration(time.Duration(*o.TimeLimit)))
 	}
 	if o.Isolated {
 		add("%s()", f.mobula("IsolateProcess"))

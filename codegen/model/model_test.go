@@ -42,6 +42,7 @@ func TestOptionsKeepWhatIsWritten(t *testing.T) {
 		{OnTask, "resources=b:2,a:0.5", Options{Resources: []Resource{{"a", 0.5}, {"b", 2}}}},
 		{OnTask, "label=b:x:y,a:ü", Options{Labels: []Label{{"a", "ü"}, {"b", "x:y"}}}},
 		{OnTask, "max_retries=-1", Options{MaxRetries: count(-1)}},
+		{OnTask, "time_limit=1.5m retry_delay=250ms", Options{TimeLimit: new(int64(90e9)), RetryDelay: new(int64(250e6))}},
 		{OnTask, "priority=-9", Options{Priority: count(-9)}},
 		{OnActor, "max_restarts=0 max_task_retries=3 max_pending_calls=-1 max_concurrency=2147483647",
 			Options{MaxRestarts: count(0), MaxTaskRetries: count(3), MaxPendingCalls: count(-1), MaxConcurrency: count(1<<31 - 1)}},

@@ -50,6 +50,8 @@ type Options struct {
 	Backpressure *int
 	// Priority orders the work of one job; nil if not given.
 	Priority *int
+	// TimeLimit limits the running time of an attempt, and RetryDelay is the pause before a retry after an error, in nanoseconds; nil if not given.
+	TimeLimit, RetryDelay *int64
 	// RetryErrors is true if errors of the user's code are retried: those in RetryNames, or any if there are none.
 	RetryErrors bool
 	// RetryNames are registered names of errors, sorted.
@@ -143,8 +145,12 @@ var knownOptions = []option{
 		func(o *Options, v string) (err error) { o.Priority, err = priority(v); return err }},
 	{"resources", OnTask | OnActor, "name:units pairs such as tpu:2,licence:0.5", false,
 		func(o *Options, v string) (err error) { o.Resources, err = resources(v); return err }},
+	{"retry_delay", OnTask | OnMethod, "a duration such as 0s, 500ms or 1m", false,
+		func(o *Options, v string) (err error) { o.RetryDelay, err = duration(v, 0); return err }},
 	{"retry_errors", OnTask | OnMethod, "nothing, for any error, or registered names such as Busy,Timeout", true,
 		func(o *Options, v string) (err error) { o.RetryErrors = true; o.RetryNames, err = names(v); return err }},
+	{"time_limit", OnTask, "a duration such as 500ms, 30s or 2h", false,
+		func(o *Options, v string) (err error) { o.TimeLimit, err = duration(v, 1); return err }},
 	{"view", OnTask | OnMethod, "names of parameters such as matrix or xs,ys", false,
 		func(o *Options, v string) (err error) { o.Views, err = names(v); return err }},
 }
@@ -183,6 +189,9 @@ func (o *Options) Set(on Target, text string) *OptionError {
 		return &OptionError{BadOptionValue, fmt.Sprintf("option %s has the value %q", name, value), err.Error(), "write " + k.want}
 	}
 	o.given = append(o.given, name)
+	if o.TimeLimit != nil && !o.Isolated && slices.Contains(o.given, "isolation") && (name == "isolation" || name == "time_limit") {
+		return &OptionError{BadOptionValue, "option time_limit is given with isolation=shared", "a task with a time limit needs its own process", "remove one"}
+	}
 	return nil
 }
 
@@ -377,4 +386,22 @@ func priority(s string) (*int, error) {
 		return nil, fmt.Errorf("%d is more than %d", *n, priorityMax)
 	}
 	return n, err
+}
+
+// durationMax is the longest duration that the runtime accepts, in nanoseconds.
+const durationMax = 365 * 24 * 3600e9
+
+// duration parses a number with one unit into nanoseconds, of which there must be at least least.
+func duration(s string, least int64) (*int64, error) {
+	unit := strings.TrimLeft(s, "-0123456789.")
+	scale := map[string]float64{"ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}[unit]
+	v, err := strconv.ParseFloat(strings.TrimSuffix(s, unit), 64)
+	if err != nil || scale == 0 {
+		return nil, fmt.Errorf("%q is not a number with the unit ms, s, m or h", s)
+	}
+	ns := math.Round(v * scale)
+	if ns < float64(least) || ns > durationMax {
+		return nil, fmt.Errorf("%s is not between %d ns and 365 days", s, least)
+	}
+	return new(int64(ns)), nil
 }

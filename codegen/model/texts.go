@@ -22,6 +22,11 @@ func (o *Options) Texts() map[string]string {
 			out[name] = strconv.Itoa(*v)
 		}
 	}
+	for name, v := range map[string]*int64{"time_limit": o.TimeLimit, "retry_delay": o.RetryDelay} {
+		if v != nil {
+			out[name] = amount(float64(*v)/1e9) + "s"
+		}
+	}
 	if o.Memory != nil {
 		out["memory"] = strconv.FormatInt(*o.Memory, 10)
 	}

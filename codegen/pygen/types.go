@@ -353,6 +353,8 @@ type option struct {
 
 func plain(_ *file, value string) string { return value }
 
+func seconds(_ *file, value string) string { return schema.Seconds(value) }
+
 // pairs writes name:value pairs as a dict.
 func pairs(write func(string) string) func(*file, string) string {
 	return func(_ *file, value string) string {
@@ -374,9 +376,10 @@ var (
 		{"isolation", "isolated", func(*file, string) string { return "True" }},
 	}
 	retries       = option{"retry_errors", "retry_exceptions", (*file).retried}
+	retryDelay    = option{"retry_delay", "retry_delay", seconds}
 	backpressure  = option{"backpressure", "_generator_backpressure_num_objects", plain}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries, backpressure})
-	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries, backpressure}
+	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries, retryDelay, {"time_limit", "time_limit", seconds}, backpressure})
+	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries, retryDelay, backpressure}
 	actorOptions  = slices.Concat(common, []option{
 		{"lifetime", "lifetime", func(_ *file, v string) string { return quote(v) }}, {"max_concurrency", "max_concurrency", plain},
 		{"max_pending_calls", "max_pending_calls", plain}, {"max_restarts", "max_restarts", plain}, {"max_task_retries", "max_task_retries", plain},

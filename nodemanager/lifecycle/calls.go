@@ -22,12 +22,13 @@ type calls struct {
 	byCaller map[Caller]*queue
 	waiting  int     // number of calls in all queues
 	inFlight []*Task // calls at the executor, oldest first
+	paused   []*Task // calls that wait for their retry, in the order of their failures
 	next     int     // position of the round robin in queues
 	pruneAt  int     // the number of queues at which the empty ones are deleted
 }
 
-// Waiting returns the number of queued calls.
-func (c *calls) Waiting() int { return c.waiting }
+// Waiting returns the number of queued and paused calls.
+func (c *calls) Waiting() int { return c.waiting + len(c.paused) }
 
 // InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
 func (c *calls) InFlight() []*Task { return c.inFlight }
@@ -149,7 +150,7 @@ func (l *Machine) Call(a *Actor, caller Caller, t *Task, now int64) bool {
 		l.fail(t, a.DeathError(mobulav1.Execution_EXECUTION_NOT_EXECUTED))
 		return false
 	}
-	if a.class.Limited && a.waiting+len(a.inFlight) >= int(a.class.PendingMax) {
+	if a.class.Limited && a.Waiting()+len(a.inFlight) >= int(a.class.PendingMax) {
 		l.fail(t, a.pendingLimitError())
 		return false
 	}
@@ -308,7 +309,7 @@ func (l *Machine) failCalls(a *Actor) {
 		}
 		l.fail(t, a.DeathError(execution))
 	}
-	for _, q := range append([]*queue{&c.front}, c.queues...) {
+	for _, q := range append([]*queue{&c.front, {tasks: c.paused}}, c.queues...) {
 		for _, t := range q.tasks[q.head:] {
 			if t != nil && t.phase != done {
 				l.fail(t, a.DeathError(mobulav1.Execution_EXECUTION_NOT_EXECUTED))

@@ -24,11 +24,12 @@ type Executor struct {
 	onlyCallsLeft bool // the draining node waits only for the calls of its actors
 	tasks         int  // number of tasks that it has, excluding abandoned ones
 	actors        []*Actor
-	leftovers     map[uint64]bool // run numbers of calls that it may still have although their actors are dead
-	forced        *Task           // the task that was cancelled by killing the executor, or nil
-	disconnected  bool            // messages no longer reach it
-	exiting       bool            // it starts no more work and will exit
-	retired       bool            // it gets no new work because a stopped task or leftover call does not return
+	leftovers     map[uint64]bool      // run numbers of calls that it may still have although their actors are dead
+	forced        *Task                // the task that was cancelled by killing the executor, or nil
+	overrun       *mobulav1.ErrorValue // set if it was killed because its only task exceeded the time limit
+	disconnected  bool                 // messages no longer reach it
+	exiting       bool                 // it starts no more work and will exit
+	retired       bool                 // it gets no new work because a stopped task or leftover call does not return
 	gone          bool
 	permits       permits
 	producer
@@ -49,8 +50,8 @@ func (x *Executor) Retired() bool { return x.retired }
 // Exiting reports whether the executor is known to start no more work.
 func (x *Executor) Exiting() bool { return x.exiting }
 
-// Forced reports whether the executor was killed to cancel a task.
-func (x *Executor) Forced() bool { return x.forced != nil }
+// Forced reports whether the executor was killed to cancel a task or to enforce its time limit.
+func (x *Executor) Forced() bool { return x.forced != nil || x.overrun != nil }
 
 // Disconnected records that messages no longer reach the executor. The event ExecutorGone follows.
 func (l *Machine) Disconnected(x *Executor, now int64) {
@@ -216,6 +217,10 @@ func (l *Machine) recoverStarted(t *Task, x *Executor, cause *mobulav1.ErrorValu
 	switch stopped := t.Stopped(); {
 	case stopped != nil:
 		l.fail(t, stopped)
+	case x.overrun != nil && t.Spec.RetryOverrun && t.retries != 0:
+		l.retry(t, x.overrun)
+	case x.overrun != nil:
+		l.fail(t, x.overrun)
 	case neverSent:
 		l.sched.Requeue(&t.Sched, true, false, l.now)
 	case t.actor == nil:
@@ -246,20 +251,9 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 		l.fail(t, t.crashError(cause, c.Alone))
 	case verdict.Pause > 0:
 		l.nextAttempt(t, cause)
-		j := t.Spec.Job
-		j.paused = append(slices.DeleteFunc(j.paused, (*Task).Done), t)
-		l.emit(Effect{Kind: Pause, Task: t, Delay: verdict.Pause})
+		l.pause(t, verdict.Pause, true)
 	default:
 		l.nextAttempt(t, cause)
 		l.sched.Requeue(&t.Sched, true, verdict.Isolate, l.now)
-	}
-}
-
-// Resume records that a task's pause before its retry is over, and queues the task.
-func (l *Machine) Resume(t *Task, now int64) {
-	j := t.Spec.Job
-	j.paused = without(j.paused, t)
-	if t.phase != done && t.Sched.State() == scheduler.Idle {
-		l.sched.Requeue(&t.Sched, false, true, now)
 	}
 }

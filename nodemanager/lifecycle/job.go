@@ -41,8 +41,7 @@ func (j *Job) HasDetached() bool { return j.detached > 0 }
 // DriverReturned records that a job which has continued without its driver is connected to the driver's node again.
 func (j *Job) DriverReturned() { j.driverless = false }
 
-// PausedTasks returns the tasks that are waiting out a pause before a retry. The scheduler does not know them. The list may include
-// tasks that have completed in the meantime.
+// PausedTasks returns the tasks that are waiting out a pause before a retry. The scheduler does not know them.
 func (j *Job) PausedTasks() []*Task { return j.paused }
 
 // OutlivesDriver reports whether work that the executor submits from inside the task parent outlives the driver. parent is nil for work
@@ -115,12 +114,9 @@ func (l *Machine) JobGone(j *Job, now int64) {
 		l.unassign(t)
 		l.fail(t, e)
 	}
-	for _, t := range j.paused {
-		if t.phase != done {
-			l.fail(t, gone)
-		}
+	for len(j.paused) > 0 {
+		l.fail(j.paused[0], gone)
 	}
-	j.paused = nil
 }
 
 // detachedActorDied counts the death of an actor if it is detached. A job without a driver finishes with its last detached actor.

@@ -100,7 +100,7 @@ func (w *world) checkBegin(p *process, r *run) {
 	if t.began > 1 && t.Spec.Retries == 0 && t.Spec.Kind != Creation {
 		w.t.Fatalf("task %d, which must not run twice, began %d times", t.number, t.began)
 	}
-	if t.Spec.Kind != Call {
+	if t.Spec.Kind != Call || t.Spec.RetryDelay > 0 && t.Attempt() > 1 { // Later calls do not wait for a retry after an error.
 		return
 	}
 	line := fmt.Sprint(t.Actor().Record, r.incarnation, t.caller)

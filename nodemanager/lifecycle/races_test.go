@@ -216,6 +216,8 @@ func TestEveryTaskFinishesOnceUnderAnyInterleaving(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, rapid.SampledFrom([]scheduler.Kind{scheduler.Shared, scheduler.Isolated}).Draw(t, "kind"))
+		w.function.RetryDelay = rapid.SampledFrom([]int64{0, 1e6, 1e9}).Draw(t, "retry_delay")
+		w.call.RetryDelay = w.function.RetryDelay
 		w.creation.Class.CallRetries = rapid.Int32Range(0, 2).Draw(t, "max_task_retries")
 		w.creation.Class.Capacity = rapid.IntRange(1, 2).Draw(t, "max_concurrency")
 		w.call.InheritRetries, w.call.Retries = true, w.creation.Class.CallRetries

@@ -98,3 +98,12 @@ func (l *Machine) GraceExpired(t *Task, now int64) {
 		l.killUnwanted(x, false) // the tasks behind it must not wait for it
 	}
 }
+
+// Overran kills the worker of a function task that has exceeded its time limit. The worker must have no other task. When the worker has
+// exited, the task fails with the error e or is retried, so two attempts never overlap. An outcome that arrives before the exit is kept.
+func (l *Machine) Overran(t *Task, e *mobulav1.ErrorValue, now int64) {
+	x := t.executor
+	l.now, x.overrun = now, e
+	l.emit(Effect{Kind: Kill, Executor: x, Why: e.GetMessage()})
+	l.sched.Retire(x.worker, now)
+}

@@ -27,6 +27,8 @@ const (
 	// ReadAbandoned is the read count of a reader that will read no more. Neither credit nor backpressure limits its stream, and further
 	// items are dropped.
 	ReadAbandoned = 1 << 63
+	// ReadStopped is like ReadAbandoned, and also asks the producer to finish when it yields its next item.
+	ReadStopped = 3 << 62
 	// ItemOverhead is the number of bytes charged for each item in addition to its value, so that small items count too.
 	ItemOverhead = 512
 	// ItemWindow is the credit that an executor is granted at a time, in bytes of items.
@@ -60,7 +62,10 @@ func (t *Task) Stream() *Stream {
 }
 
 // Abandoned reports whether the reader has announced that it will read no more.
-func (s *Stream) Abandoned() bool { return s.read == ReadAbandoned }
+func (s *Stream) Abandoned() bool { return s.read >= ReadAbandoned }
+
+// ReadCount returns the reader's last report: a number of items, ReadAbandoned or ReadStopped.
+func (s *Stream) ReadCount() uint64 { return s.read }
 
 // HasYielded reports whether a streaming task is running and its current attempt has yielded the item with the given index.
 func (t *Task) HasYielded(index uint32) bool { return t.executor != nil && index < t.Stream().next }
@@ -69,7 +74,7 @@ func (t *Task) HasYielded(index uint32) bool { return t.executor != nil && index
 func (l *Machine) StreamSent(t *Task, read bool) {
 	s := t.Stream()
 	if s.next = 1; !read {
-		s.read = ReadAbandoned
+		s.read = max(s.read, ReadAbandoned)
 	}
 	t.executor.streams = append(t.executor.streams, t)
 	l.progress(t)
@@ -116,7 +121,9 @@ func (l *Machine) Read(t *Task, count uint64) {
 	if count > uint64(s.yielded) && count < ReadAbandoned && t.Spec.Backpressure {
 		return // the reader waits for the end of the stream, but backpressure still applies
 	}
-	s.read = min(count, ReadAbandoned)
+	if s.read = count; count != ReadStopped {
+		s.read = min(count, ReadAbandoned)
+	}
 	l.progress(t)
 }
 
@@ -125,7 +132,7 @@ func (l *Machine) ReaderGone(x *Executor, reader Caller) {
 	var freed []*Task
 	for _, t := range x.streams {
 		if s := t.Stream(); s.Reader == reader {
-			s.read = ReadAbandoned
+			s.read = max(s.read, ReadAbandoned)
 			freed = append(freed, t)
 		}
 	}

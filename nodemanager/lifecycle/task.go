@@ -28,6 +28,10 @@ type Spec struct {
 	Retries int32
 	// InheritRetries means that a call uses its actor's Class.CallRetries instead of Retries.
 	InheritRetries bool
+	// RetryDelay is the pause before a retry after an error of the user's code, in nanoseconds.
+	RetryDelay int64
+	// RetryOverrun means that a task that exceeds its time limit is retried.
+	RetryOverrun bool
 	// Grace is how long a task may take to return when it is interrupted, in nanoseconds.
 	Grace int64
 	// CooperativeCancel means that the executor decides whether a cancelled call that has started keeps running.
@@ -100,6 +104,7 @@ type Extra struct {
 	stopped           *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
 	suspected         int32                // see attempts
 	oomKills          int32
+	pause             pauseState
 	forced            bool // the task was stopped by force
 	begun             bool // an earlier executor may have started the task, although that was not counted as an attempt
 }
@@ -118,6 +123,17 @@ func (t *Task) Init(spec *Spec) { t.Spec, t.attempt, t.retries = spec, 1, spec.R
 // SetAttempt marks the task as a later attempt of an earlier task, or as the constructor of a later incarnation of an actor that ran on
 // another node. It must be called after Init.
 func (t *Task) SetAttempt(incarnation uint32) { t.attempt = max(1, incarnation) }
+
+// SkipToAttempt counts the attempts before the given one, which another node has made, against the task's retries.
+func (t *Task) SkipToAttempt(attempt uint32) {
+	if attempt <= t.attempt {
+		return
+	}
+	if t.retries > 0 {
+		t.retries -= int32(min(uint32(t.retries), attempt-t.attempt))
+	}
+	t.attempt = attempt
+}
 
 // Await adds one dependency that must be resolved before the task can run. The event ArgResolved follows.
 func (t *Task) Await() {
@@ -391,6 +407,15 @@ func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 		t.retries--
 	}
 	l.nextAttempt(t, e)
+	if t.Spec.RetryDelay > 0 {
+		l.pause(t, t.Spec.RetryDelay, false)
+		return
+	}
+	l.queueRetry(t)
+}
+
+// queueRetry queues a task for its next attempt.
+func (l *Machine) queueRetry(t *Task) {
 	t.Ready = l.now
 	if t.Spec.Kind == Call {
 		t.actor.front.push(t)
@@ -433,6 +458,9 @@ func (l *Machine) markDone(t *Task) {
 		panic("invariant: task " + t.Spec.Name + " ended twice")
 	}
 	t.phase = done
+	if t.PausedUntil() != 0 {
+		t.unpause()
+	}
 	if t.missing > 0 {
 		t.stopAwaiting()
 	}

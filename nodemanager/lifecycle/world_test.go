@@ -383,7 +383,7 @@ func (w *world) outcome(p *process, r *run, e *mobulav1.ErrorValue) {
 	delete(p.at, r.number)
 	w.l.Returned(&r.task.Task, 1e5, w.now) // short, so that others are sent behind it
 	if e != nil {
-		w.l.Failed(&r.task.Task, e, false, w.now)
+		w.l.Failed(&r.task.Task, e, r.task.Spec.RetryDelay > 0, w.now)
 	} else {
 		w.end(r.task, nil)
 		w.l.Finished(&r.task.Task, &p.Executor, w.now)

@@ -86,7 +86,9 @@ func (w *world) describe(c call) *mobulav1.GetTaskResponse {
 	return r
 }
 
-var retryErrors = options(func(o *mobulav1.Options) { o.RetryExceptions, o.MaxRetries = true, new(int32(2)) })
+var retryErrors = options(func(o *mobulav1.Options) {
+	o.RetryExceptions, o.MaxRetries, o.RetryDelayNs = true, new(int32(2)), new(int64)
+})
 
 func TestTasksAreCountedInEveryStateAndAfterTheirJob(t *testing.T) {
 	t.Parallel()

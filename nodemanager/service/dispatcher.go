@@ -39,6 +39,8 @@ type dispatcher struct {
 	actors   *actorTable
 	remote   *remoteObjects
 
+	timeLimits *timeLimiter
+
 	explainer deadlockDetector
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
@@ -218,12 +220,17 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	if e.TimeoutNs > 0 {
 		e.TimeoutNs = max(1, e.TimeoutNs-(dp.loop.now()-t.submitted))
 	}
+	limited := t.tmpl.options.GetTimeLimitNs() > 0
+	e.ReportStart = limited && w.reportsStarts
 	dp.tracing.onExecute(t, e)
 	if err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_EXECUTE, e); err != nil {
 		dp.executeFailed(t, err)
 		return
 	}
 	t.Sent()
+	if limited && !w.reportsStarts {
+		dp.timeLimits.start(t)
+	}
 	dp.loop.markDirty(s)
 	dp.streams.onSent(t)
 }

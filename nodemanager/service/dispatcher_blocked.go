@@ -24,7 +24,9 @@ func (dp *dispatcher) onWorkerFrame(s *session, kind mobulav1.FrameKind, payload
 		if err := m.UnmarshalVT(payload); err != nil {
 			return err
 		}
-		if t := dp.taskAt(w, m.GetHandle()); t != nil {
+		if t := dp.taskAt(w, m.GetHandle()); t != nil && m.GetStarted() {
+			dp.timeLimits.start(t)
+		} else if t != nil {
 			t.clearWait()
 			dp.lifecycle.Unblocked(&t.Task, dp.loop.now())
 		}

@@ -56,7 +56,7 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.actors.onDead(actorOf(e.Actor), e.Error)
 		n.activity.onActorDied(actorOf(e.Actor))
 	case lifecycle.Progress:
-		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{Handle: e.Task.Run, Items: e.Count})
+		n.streams.reportProgress(workerBehind(e.Executor), e.Task.Run, e.Count)
 	case lifecycle.Grant:
 		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{ItemBytes: e.Count})
 	case lifecycle.DetachJob:
@@ -74,7 +74,12 @@ func (n *Node) linkEffect(l *link, e lifecycle.Effect) bool {
 	case lifecycle.Unassign:
 		n.spillback.abandon(l, taskBehind(e.Task), e.Run, e.StillRunning)
 	case lifecycle.Send:
-		if e.Task.Executor() == e.Executor && e.Task.Run == 0 { // Otherwise an earlier effect has stopped the task.
+		if e.Task.Executor() != e.Executor || e.Task.Run != 0 {
+			break // An earlier effect has stopped the task.
+		}
+		if refusal := taskBehind(e.Task).tmpl.ignoredBy(l); refusal != nil {
+			n.lifecycle.Unsendable(e.Task, refusal, n.loop.now())
+		} else {
 			n.spillback.forward(l, taskBehind(e.Task))
 		}
 	case lifecycle.Interrupt:

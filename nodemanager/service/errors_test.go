@@ -83,6 +83,15 @@ func called(end func(d, wk *peer, made, c call), change ...func(*mobulav1.Templa
 }
 
 var fates = []fate{
+	{"it exceeds its time limit", overran, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, func(t *testing.T) *mobulav1.ErrorValue {
+		t.Helper()
+		w := open(t)
+		d := w.driver()
+		c := d.submit(d.template(aFunction, timeLimit(1)))
+		wk := w.reportingWorker()
+		wk.send(&mobulav1.Unblocked{Handle: wk.executes(c).GetHandle(), Started: true})
+		return d.outcome(c)
+	}},
 	{"an argument that failed", mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 		t.Helper()
 		w := open(t)

@@ -39,7 +39,7 @@ func (t *task) infeasible(sh *shared) bool {
 // reasonOf returns why a task has not finished, as far as this node knows.
 func (ex *explainer) reasonOf(t *task) mobulav1.WaitReason {
 	switch {
-	case t.Done() || t.forwardedTo() != nil:
+	case t.Done() || t.forwardedTo() != nil || t.PausedUntil() != 0:
 		return mobulav1.WaitReason_WAIT_REASON_UNSPECIFIED
 	case t.Run != 0 && !t.begun():
 		return mobulav1.WaitReason_WAIT_REASON_ACTOR_BUSY

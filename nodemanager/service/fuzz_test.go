@@ -92,7 +92,9 @@ func templates() []*mobulav1.Template {
 	all := []*mobulav1.Template{
 		of(aFunction, func(*mobulav1.Template, *mobulav1.Options) {}),
 		of(aFunction, func(m *mobulav1.Template, o *mobulav1.Options) { m.NumReturns, o.MaxRetries = 2, &zero }),
-		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.RetryExceptions, o.MaxRetries = true, &one }),
+		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
+			o.RetryExceptions, o.MaxRetries, o.RetryDelayNs = true, &one, new(int64)
+		}),
 		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS }),
 		of(anActor, func(*mobulav1.Template, *mobulav1.Options) {}),
 		of(anActor, func(_ *mobulav1.Template, o *mobulav1.Options) { o.MaxRestarts, o.MaxConcurrency = &one, 2 }),
@@ -102,7 +104,7 @@ func templates() []*mobulav1.Template {
 		}),
 		of(aMethod, func(*mobulav1.Template, *mobulav1.Options) {}),
 		of(aMethod, func(m *mobulav1.Template, o *mobulav1.Options) {
-			m.NumReturns, o.MaxTaskRetries, o.RetryExceptions = 2, &one, true
+			m.NumReturns, o.MaxTaskRetries, o.RetryExceptions, o.RetryDelayNs = 2, &one, true, new(int64)
 		}),
 		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Streaming = true }), // refused
 	}

@@ -47,6 +47,7 @@ type link struct {
 	draining, quiet    bool // the peer is draining; the peer has confirmed that it sends no more work to this draining node
 	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
 	locates            bool // the peer understands Location frames and stamps
+	timeOptions        bool // the peer applies time limits and retry delays
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	queries            sentQueries

@@ -50,6 +50,7 @@ type Node struct {
 	oom            *oom.Monitor
 	envs           *envBuilder
 	templates      *templateTable
+	timeLimits     *timeLimiter
 	tasks          *taskTable
 	streams        *streamRouter
 	actors         *actorTable

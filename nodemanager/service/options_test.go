@@ -44,6 +44,8 @@ func decisions() map[protoreflect.Name]decision {
 		"namespace":     {func(o *mobulav1.Options) { o.Name, o.Namespace = "n", "s" }, by{a: "claimName"}},
 		"name":          {func(o *mobulav1.Options) { o.Name = "n" }, by{f: "taskRow", a: "TestNamesAreUnique", m: "taskRow"}},
 
+		"time_limit_ns":  {func(o *mobulav1.Options) { o.TimeLimitNs = 1 }, by{f: "timeLimiter"}},
+		"retry_delay_ns": {func(o *mobulav1.Options) { o.RetryDelayNs = &one }, by{f: "TestAPausedTaskHoldsNoResources", m: "TestPausedCallsKeepTheirOrder"}},
 		"priority":       {func(o *mobulav1.Options) { o.Priority = &some }, by{f: "classify; the scheduler's model test", a: "classify; the scheduler's model test"}},
 		"num_returns":    {func(o *mobulav1.Options) { o.NumReturns = &some }, by{f: "TestTheOptionNumReturnsCounts", m: "TestTheOptionNumReturnsCounts"}},
 		"labels":         {func(o *mobulav1.Options) { o.Labels = map[string]string{"k": "v"} }, by{f: "taskRow", a: "actorRow", m: "taskRow"}},
@@ -90,7 +92,7 @@ func TestEveryOptionIsHonouredOrRefused(t *testing.T) {
 				t.Errorf("option %s of %s is refused: %s", name, kindName(kind), refused)
 			case !honoured && refused == "":
 				t.Errorf("option %s of %s is accepted, and nothing honours it", name, kindName(kind))
-			case !honoured && !strings.Contains(refused, strings.TrimSuffix(string(name), "_names")):
+			case !honoured && !strings.Contains(refused, strings.TrimSuffix(strings.TrimSuffix(string(name), "_names"), "_ns")):
 				t.Errorf("option %s of %s is refused without being named: %s", name, kindName(kind), refused)
 			}
 		}

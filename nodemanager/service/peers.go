@@ -139,7 +139,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 	h := &mobulav1.Hello{
 		ProtocolVersion: wire.ProtocolVersion, Build: pl.cfg.Build, Role: mobulav1.Role_ROLE_NODE, Pid: int32(pl.cfg.PID), Language: j.language,
 		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
-		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true, LanguageVersion: j.workers.host.version,
+		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true, TimeOptions: true, LanguageVersion: j.workers.host.version,
 		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "", Priority: j.budget.priority,
 	}
 	for name, fingerprint := range j.code.functions {
@@ -188,6 +188,7 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	l.job.noteRefusal(l.node, nil)
 	delete(l.job.spillback.closedLinks, l.node)
 	l.mayBytes, l.mayCount, l.locates = w.GetCreditBytes(), w.GetCreditCount(), w.GetLocates()
+	l.timeOptions = w.GetTimeOptions()
 	pl.spillback.forwardAllExcess(l.job)
 	pl.loop.flushEvent()
 	return s, nil

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/errorvalue"
-	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
@@ -41,7 +40,7 @@ func (rs *reconstructor) readIfReconstruction(t *task, index uint32) bool {
 	}
 	read := uint64(index)
 	if t.original().Stream().Abandoned() && !t.recovery().AwaitsItems() {
-		read = lifecycle.ReadAbandoned // an endless stream would otherwise never stop
+		read = t.original().Stream().ReadCount() // an endless stream would otherwise never stop
 	}
 	rs.lifecycle.Read(&t.Task, read)
 	rs.loop.applyLifecycleEffects()

@@ -1,6 +1,9 @@
 package service
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 // runningTasks gives a handle to each task that a worker has, so that the worker's frames find their task without a map.
 //
@@ -13,9 +16,10 @@ type runningTasks struct {
 
 // handleSlot is what the node notes about a task while a worker has it.
 type handleSlot struct {
-	task       *task     // nil if the slot is empty
-	sent       int64     // when the task was sent, on the node's clock
-	span       *openSpan // nil unless the task is traced
+	task       *task       // nil if the slot is empty
+	sent       int64       // when the task was sent, on the node's clock
+	span       *openSpan   // nil unless the task is traced
+	limit      *time.Timer // the timer of the task's time limit, or nil
 	lane       uint32
 	use        uint32
 	argsPinned bool // the task's stored arguments are pinned, and cannot be spilled
@@ -51,6 +55,10 @@ func (rt *runningTasks) slot(handle uint64) *handleSlot { return &rt.table[uint3
 // remove makes a valid handle invalid.
 func (rt *runningTasks) remove(handle uint64) {
 	i := uint32(handle)
+	if s := &rt.table[i]; s.limit != nil {
+		s.limit.Stop()
+		s.limit = nil
+	}
 	rt.table[i].task, rt.table[i].argsPinned = nil, false
 	rt.free = append(rt.free, i)
 }

@@ -200,6 +200,7 @@ func (ss *sessionServer) openWorker(s *session, h *mobulav1.Hello) error {
 	}
 	s.job = w.job
 	w.session, w.ready = s, true
+	w.reportsStarts = h.GetReportsStarts()
 	if h.GetUsesPermits() {
 		w.UsePermits()
 	}
@@ -263,7 +264,7 @@ func (ss *sessionServer) welcome(s *session) {
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, Locates: s.link != nil && s.link.locates,
 		Fences: s.link != nil && s.link.fenceable, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
-		Portable: !platform.Linux,
+		Portable: !platform.Linux, TimeOptions: true,
 		Limits: &mobulav1.Limits{
 			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
 			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,
@@ -278,7 +279,7 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	if err != nil {
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
 	}
-	l.address, l.locates = h.GetAddress(), h.GetLocates()
+	l.address, l.locates, l.timeOptions = h.GetAddress(), h.GetLocates(), h.GetTimeOptions()
 	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == linkIDSize && ss.cfg.HeartbeatInterval > 0
 	l.init(l, 0)
 	l.mayBytes, l.mayCount = creditWindow, creditCount

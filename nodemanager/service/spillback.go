@@ -181,6 +181,8 @@ func (sb *spillback) forward(l *link, t *task) {
 	m.Sequence, m.Template, m.CallSite, m.Parent = l.sequence, sb.templateNumber(l, t.tmpl), 0, 0
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
+	} else if t.Extra != nil && t.extend().movedRetry {
+		m.Incarnation = t.Attempt()
 	}
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		m.ActorId = a.id[:] // The caller may have used an alias, which only this node knows.

@@ -60,6 +60,11 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 		l.capacity[t] = p
 		sb.templateNumber(l, t)
 	}
+	if !p.declined {
+		if e := t.ignoredBy(l); e != nil {
+			sb.onRefused(l, t, e)
+		}
+	}
 	switch free := int(p.total) - int(p.taken); {
 	case p.declined || l.draining:
 		return 0

@@ -11,8 +11,16 @@ import (
 // declineQueued returns the queued tasks of a class to the peers that have forwarded them.
 func (sb *spillback) declineQueued(c *scheduler.Class) {
 	for _, s := range c.Job().Tasks(func(other *scheduler.Class) bool { return other == c }) {
-		if t := taskOf(s); s.State() == scheduler.Queued && t.returnable() {
+		switch t := taskOf(s); {
+		case s.State() != scheduler.Queued:
+		case t.returnable():
 			sb.decline(t, "actors or placement groups hold the resources that it needs")
+		case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 && t.from.link != nil && t.from.link.timeOptions:
+			t.extend().returned = true // The resources were taken during the pause before its retry.
+			sb.declineWith(t, &mobulav1.ErrorValue{
+				Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot retry the task", Attempt: t.Attempt(),
+				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			})
 		}
 	}
 }
@@ -64,6 +72,10 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 		p.declined = true
 		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function", t.tmpl.name, "reason", e.GetMessage())
 		sb.expireRefusalsLater(t.tmpl)
+	}
+	if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE && e.GetAttempt() > 1 && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
+		t.extend().movedRetry = true
+		t.SkipToAttempt(e.GetAttempt())
 	}
 	sb.lifecycle.Declined(&t.Task, sb.loop.now())
 	sb.loop.applyLifecycleEffects()

@@ -182,7 +182,7 @@ func TestATaskIsNotRecalledWhileItsResultIsAwaitedOnThePeer(t *testing.T) {
 
 func TestATaskThatHasRunIsNotRecalled(t *testing.T) {
 	t.Parallel()
-	p := openOverloaded(t, false, options(func(o *mobulav1.Options) { o.RetryExceptions = true }))
+	p := openOverloaded(t, false, options(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryDelayNs = true, new(int64) }))
 	p.far.failed(p.runningThere) // Its retry is queued behind the other task.
 	running := p.far.executes(p.queued)
 	p.becomeIdle()

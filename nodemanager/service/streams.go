@@ -4,6 +4,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
@@ -171,6 +172,16 @@ func (sr *streamRouter) onConsumed(s *session, m *mobulav1.Consumed) error {
 		}
 	}
 	return nil
+}
+
+// reportProgress passes a read count to the worker of a stream.
+func (sr *streamRouter) reportProgress(w *worker, handle, count uint64) {
+	m := &mobulav1.Consumed{Handle: handle, Items: count}
+	if count == lifecycle.ReadStopped { // A Python worker does not read its session while its generator runs.
+		sr.loop.sendAndSignal(w, mobulav1.FrameKind_FRAME_KIND_CONSUMED, m)
+		return
+	}
+	sr.loop.send(w.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, m)
 }
 
 // readerGone unblocks the producers of all streams that a closed session was reading.

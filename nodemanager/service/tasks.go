@@ -41,7 +41,7 @@ type taskTable struct {
 	lineageRecords lineageRecorder
 
 	children map[uint64][]*task    // the unfinished tasks, by the handle of the task that submitted them
-	paused   map[*task]*time.Timer // tasks that wait before their retry after an out-of-memory kill
+	paused   map[*task]*time.Timer // tasks that wait before their retry
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchSubmit mobulav1.Submit
@@ -264,6 +264,9 @@ func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
 		ts.actors.call(s, t, m)
 	default:
+		if s.link != nil {
+			t.SkipToAttempt(m.GetIncarnation())
+		}
 		ts.schedule(t)
 	}
 }
@@ -412,7 +415,7 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	d := proto.CloneOf(e)
 	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		if t.HasRun() && !t.isForwardedCreation() {
+		if t.HasRun() && !t.isForwardedCreation() && !t.extras().returned {
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		}
 	}
@@ -460,15 +463,17 @@ func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt u
 	return t
 }
 
-// pause delays the retry of a task whose worker was killed because memory was short.
+// pause delays the retry of a task.
 func (ts *taskTable) pause(t *task, d time.Duration) {
+	attempt := t.Attempt()
 	ts.paused[t] = time.AfterFunc(d, func() {
 		ts.loop.locked(func() {
-			if ts.paused[t] == nil {
-				return // The task has finished meanwhile.
+			if ts.paused[t] == nil || t.Attempt() != attempt && t.PausedUntil() != 0 {
+				return // The task has finished meanwhile, or has begun a later pause.
 			}
 			delete(ts.paused, t)
 			ts.lifecycle.Resume(&t.Task, ts.loop.now())
+			ts.loop.applyLifecycleEffects()
 		})
 	})
 }

@@ -176,7 +176,7 @@ func TestAUsersErrorIsRetriedAsTheOptionsSay(t *testing.T) {
 			t.Parallel()
 			w := open(t)
 			d := w.driver()
-			s := d.submit(d.template(aFunction, options(c.change)))
+			s := d.submit(d.template(aFunction, options(c.change), retryDelay(0)))
 			wk := w.worker()
 			for attempt := range c.attempts {
 				e := wk.executes(s)

@@ -3,6 +3,7 @@ package service
 import (
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"slices"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -13,6 +14,12 @@ import (
 
 // defaultRetries is how often a task is retried after a system failure.
 const defaultRetries = 3
+
+// defaultRetryDelay is the pause before a task is retried after an error of its own. Ray waits about as long.
+const defaultRetryDelay = time.Second
+
+// durationMax is the longest time limit or retry delay. It keeps sums of times far from overflowing.
+const durationMax = int64(365 * 24 * time.Hour)
 
 const (
 	// returnsMax is the largest number of results that is not a protocol violation. If a call has more results than limits.returns, each result

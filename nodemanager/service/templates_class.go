@@ -47,6 +47,9 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 		spec.NeedsPermits = t.retries == 0     // If the process dies, the node must know which tasks had started.
 		spec.NoPipeline = o.GetMaxCalls() == 1 // The worker exits before it reaches a second task.
 	}
+	if o.GetTimeLimitNs() > 0 { // The limit is enforced by killing the worker, which must have no other task.
+		spec.Kind, spec.NoPipeline = scheduler.Isolated, true
+	}
 	if actor && o.NumCpus == nil {
 		running := request
 		running.CPUs = 0
@@ -91,6 +94,10 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	o := t.options
 	s := lifecycle.Spec{Name: t.name, Kind: lifecycle.Function, Job: &t.job.Job, Queue: t.class, Retries: t.retries, Grace: int64(l.cancel), Backpressure: o.GetGeneratorBackpressure() > 0}
+	s.RetryDelay, s.RetryOverrun = int64(defaultRetryDelay), t.retriable(timeLimitErrors)
+	if o.RetryDelayNs != nil {
+		s.RetryDelay = o.GetRetryDelayNs()
+	}
 	python := t.language == mobulav1.Language_LANGUAGE_PYTHON
 	if python {
 		s.Grace = int64(l.interrupt)

@@ -32,6 +32,10 @@ func (tp *templateTable) validate(t *template, j *job) string {
 		return fmt.Sprintf("template kind %v is not known", t.kind)
 	case o.GetIsolation() == mobulav1.Isolation_ISOLATION_SHARED && o.GetNumGpus() > 0:
 		return "work that uses a GPU needs its own process, so its isolation cannot be shared"
+	case min(o.GetTimeLimitNs(), o.GetRetryDelayNs()) < 0 || max(o.GetTimeLimitNs(), o.GetRetryDelayNs()) > durationMax:
+		return "time_limit or retry_delay is negative, or longer than 365 days"
+	case o.GetIsolation() == mobulav1.Isolation_ISOLATION_SHARED && o.GetTimeLimitNs() > 0:
+		return "a task with a time_limit needs its own process, so its isolation cannot be shared"
 	case o.GetGetIfExists() && o.GetName() == "":
 		return "get_if_exists needs a name"
 	case len(o.GetLabels()) > tp.limits.labels:
@@ -162,14 +166,15 @@ func misplaced(kind mobulav1.TemplateKind, o *mobulav1.Options) []string {
 	streams := []option{{"streaming", o.GetStreaming()}, {"generator_backpressure", o.GetGeneratorBackpressure() != 0}}
 	returns := option{"num_returns", o.NumReturns != nil}
 	maxCalls, group := option{"max_calls", o.GetMaxCalls() != 0}, option{"concurrency_group", o.GetConcurrencyGroup() != ""}
-	tasks := []option{{"max_retries", o.MaxRetries != nil}}
+	tasks := []option{{"max_retries", o.MaxRetries != nil}, {"time_limit", o.GetTimeLimitNs() != 0}}
+	retryDelay := option{"retry_delay", o.RetryDelayNs != nil}
 	retryErrors := option{"retry_exceptions", o.GetRetryExceptions() || len(o.GetRetryExceptionNames()) > 0}
 	methods := option{"max_task_retries", o.MaxTaskRetries != nil}
 	switch kind {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return names(append(actors, methods, group))
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		return names(append(append(tasks, retryErrors, returns, maxCalls, group), streams...))
+		return names(append(append(tasks, retryErrors, retryDelay, returns, maxCalls, group), streams...))
 	default:
 		return names(append(append(append(resources, tasks...), actors...), maxCalls))
 	}

@@ -129,6 +129,7 @@ func (ow *ownerTransfers) acquireTemplate(x *ownerTransfer, m *mobulav1.Template
 	if env := m.GetOptions().GetRuntimeEnv(); env != "" {
 		m.Options.RuntimeEnv = ow.artifacts.Localize(env)
 	}
+	delete(m.GetOptions().GetEnv(), timeLimitGuard)
 	tmpl := ow.templates.intern(x.submitter, m)
 	tmpl.uses++
 	return tmpl

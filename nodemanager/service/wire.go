@@ -43,6 +43,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.oom = oom.New(n.cfg.Memory, nodeLock{n.loop}, n.oomHost, n.log)
 	n.envs = &envBuilder{shared: n.shared, loop: n.loop, artifacts: n.artifacts, workers: n.workers}
 	n.templates = &templateTable{shared: n.shared, loop: n.loop, overflow: n.overflow, artifacts: n.artifacts, objects: n.objects, workers: n.workers, envs: n.envs}
+	n.timeLimits = &timeLimiter{shared: n.shared, loop: n.loop, running: n.running}
 	n.tasks = &taskTable{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, objects: n.objects, envs: n.envs, templates: n.templates, children: make(map[uint64][]*task), paused: make(map[*task]*time.Timer)}
 	n.streams = &streamRouter{shared: n.shared, loop: n.loop, running: n.running, storage: n.storage, objects: n.objects, workers: n.workers}
 	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
@@ -70,7 +71,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
 	n.cycles = &cycleFinder{shared: n.shared, loop: n.loop, jobs: n.jobs, queries: n.queries, actors: n.actors, peers: n.peers, remote: n.remote, transfers: n.transfers}
-	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
+	n.dispatcher = &dispatcher{shared: n.shared, timeLimits: n.timeLimits, activity: n.activity, loop: n.loop, overflow: n.overflow, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
 	n.adopter = &adopter{shared: n.shared, loop: n.loop, actors: n.actors, tasks: n.tasks, objects: n.objects, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, resolver: n.resolver, transfers: n.transfers}
 	n.mover = &driverMover{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, groups: n.groups}
 	n.drainer = &drainer{shared: n.shared, mover: n.mover, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}

@@ -27,6 +27,7 @@ type worker struct {
 	urgent        urgentFrames
 	gpus          []uint32 // the value of Execute.gpus for its tasks and its constructor
 	isolated      bool
+	reportsStarts bool // it honours Execute.report_start
 	language      mobulav1.Language
 	revoking      map[uint32]*scheduler.Lane // the lanes for which a Revoke is unanswered
 	refused       bool                       // its session was refused; startErrors has the reason

@@ -285,14 +285,14 @@ func TestUsersErrorsAreRetriedOnlyWhenAskedFor(t *testing.T) {
 		} {
 			t.Run(c.name, func(t *testing.T) {
 				g.Open(c.name, c.how)
-				e := harness.Failure(t, work.FlakyRemote(ctx, g.Address(), c.name, c.options...), mobula.TaskFailed)
+				e := harness.Failure(t, work.FlakyRemote(ctx, g.Address(), c.name, append(c.options, mobula.RetryDelay(0))...), mobula.TaskFailed)
 				if got := g.Count(c.name); got != c.runs || e.Attempt != c.runs {
 					t.Errorf("it ran %d times and the error is of attempt %d, want %d", got, e.Attempt, c.runs)
 				}
 			})
 		}
 		t.Run("until it succeeds", func(t *testing.T) {
-			ref := work.FlakyRemote(ctx, g.Address(), "at last", mobula.RetryErrors())
+			ref := work.FlakyRemote(ctx, g.Address(), "at last", mobula.RetryErrors(), mobula.RetryDelay(0))
 			g.Await(t, "at last").Release(work.FailPlain)
 			g.Await(t, "at last").Release("")
 			if got := harness.Get(t, ref); got != 2 {

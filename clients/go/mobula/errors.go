@@ -69,6 +69,8 @@ const (
 	RuntimeEnvFailed
 	// PlacementGroupRemoved: the placement group of the task or actor was removed.
 	PlacementGroupRemoved
+	// TimeLimitExceeded: the task ran for longer than its TimeLimit, and its process was killed.
+	TimeLimitExceeded
 )
 
 // kinds maps the wire's kinds to this package's.
@@ -100,6 +102,7 @@ var kinds = map[mobulav1.ErrorKind]ErrorKind{
 	mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY:           OutOfMemory,
 	mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV:             RuntimeEnvFailed,
 	mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED: PlacementGroupRemoved,
+	mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED:     TimeLimitExceeded,
 }
 
 // kindNames are the kinds' names, for String.
@@ -107,7 +110,7 @@ var kindNames = [...]string{
 	"Internal", "TaskFailed", "WorkerCrashed", "ActorDied", "ActorUnavailable", "Cancelled", "DeadlineExceeded", "Unschedulable",
 	"QueueFull", "StoreFull", "ObjectLost", "NodeLost", "InvalidArgument", "NotFound", "AlreadyExists", "StaleStubs", "BadValue",
 	"OutOfDisk", "WorkerStart", "PendingCallsLimit", "PermissionDenied", "Unavailable", "SessionClosed", "OutOfMemory", "RuntimeEnvFailed",
-	"PlacementGroupRemoved",
+	"PlacementGroupRemoved", "TimeLimitExceeded",
 }
 
 // String returns the kind's name.

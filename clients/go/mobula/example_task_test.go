@@ -130,14 +130,14 @@ func ExampleError() {
 }
 
 func ExampleRetryErrors() {
-	fmt.Println(demo.FlakyRemote(ctx, mobula.RetryErrors(), mobula.MaxRetries(1)).Get(ctx))
+	fmt.Println(demo.FlakyRemote(ctx, mobula.RetryErrors(), mobula.MaxRetries(1), mobula.RetryDelay(0)).Get(ctx))
 	// Output:
 	// 2 <nil>
 }
 
 func ExampleRegisterSentinel() {
 	// Package demo has: var _ = mobula.RegisterSentinel("demo.ErrBusy", ErrBusy)
-	fmt.Println(demo.FlakyRemote(ctx, mobula.RetryErrors("demo.ErrBusy")).Get(ctx))
+	fmt.Println(demo.FlakyRemote(ctx, mobula.RetryErrors("demo.ErrBusy"), mobula.RetryDelay(0)).Get(ctx))
 	// Output:
 	// 2 <nil>
 }
@@ -148,7 +148,7 @@ func ExampleRegisterError() {
 	if limit, ok := errors.AsType[*demo.LimitError](err); ok {
 		fmt.Println(limit.PerSecond)
 	}
-	fmt.Println(demo.LimitedRemote(ctx, mobula.RetryErrors("demo.LimitError")).Get(ctx))
+	fmt.Println(demo.LimitedRemote(ctx, mobula.RetryErrors("demo.LimitError"), mobula.RetryDelay(0)).Get(ctx))
 	// Output:
 	// 10
 	// 2 <nil>

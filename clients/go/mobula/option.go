@@ -3,6 +3,7 @@ package mobula
 import (
 	"fmt"
 	"math"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -105,6 +106,33 @@ func MaxRetries(n int) Option {
 // RetryErrors also retries a task when the function itself returns an error: any error, or only those registered under the given names.
 func RetryErrors(names ...string) Option {
 	return plain(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, names })
+}
+
+// durationMax is the longest time limit or retry delay.
+const durationMax = 365 * 24 * time.Hour
+
+// RetryDelay is the pause before each retry that RetryErrors allows. The default is one second.
+func RetryDelay(d time.Duration) Option {
+	return Option{Apply: func(o *mobulav1.Options) error {
+		if d < 0 || d > durationMax {
+			return fmt.Errorf("option RetryDelay: %v must be from 0 to 365 days", d)
+		}
+		o.RetryDelayNs = new(int64(d))
+		return nil
+	}}
+}
+
+// TimeLimit limits the running time of each attempt of a task. Time in a queue does not count. The task gets a process of its own, which is killed
+// at the limit. The error has the kind TimeLimitExceeded, and its name for RetryErrors is "mobula.TimeLimitExceeded". Actors and their methods cannot
+// have a time limit.
+func TimeLimit(d time.Duration) Option {
+	return Option{Apply: func(o *mobulav1.Options) error {
+		if d <= 0 || d > durationMax {
+			return fmt.Errorf("option TimeLimit: %v must be positive and at most 365 days", d)
+		}
+		o.TimeLimitNs = int64(d)
+		return nil
+	}}
 }
 
 // MaxRestarts is how often an actor is restarted after its process dies. The default is 0, and -1 means no limit. The actor's state is not kept.

@@ -388,7 +388,9 @@ function submit(
   if (signal) {
     const cancel = () => session.cancel(entry, false, false);
     signal.addEventListener("abort", cancel, { once: true });
-    entry.watch(() => signal.removeEventListener("abort", cancel));
+    entry.watch(() => {
+      if (entry.ready || session.ended) signal.removeEventListener("abort", cancel); // each item of a stream also notifies the watchers
+    });
   }
   return { session, entry, read: undefined }; // a typed stub sets it, and adding a property would cost an allocation
 }

@@ -29,6 +29,7 @@ export type ErrorCode =
   | "OUT_OF_MEMORY"
   | "RUNTIME_ENV"
   | "PLACEMENT_GROUP_REMOVED"
+  | "TIME_LIMIT_EXCEEDED"
   | "GET_TIMEOUT";
 
 /**

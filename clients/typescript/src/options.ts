@@ -43,6 +43,8 @@ interface ResourceOptions {
 interface CallOptions {
   /** Fails the task with the code DEADLINE_EXCEEDED if it is not done after this many milliseconds. */
   readonly timeoutMs?: number;
+  /** The pause before each retry that `retryExceptions` allows; 1000 by default. */
+  readonly retryDelayMs?: number;
   /** Cancels the task when it aborts. */
   readonly signal?: AbortSignal;
   /** How many results a call has: the elements of the list that the function returns. */
@@ -57,6 +59,11 @@ export interface TaskOptions extends ResourceOptions, CallOptions {
   readonly name?: string;
   /** How often the task is retried after its process dies; 3 by default, and −1 means no limit. */
   readonly maxRetries?: number;
+  /**
+   * How long each attempt may run. Unlike with `timeoutMs`, time in a queue does not count. At the limit, the task's process is killed. The error has the
+   * code TIME_LIMIT_EXCEEDED, and its name for `retryExceptions` is "mobula.TimeLimitExceeded".
+   */
+  readonly timeLimitMs?: number;
   /** Whether the task is also retried when the function fails, or the names of the errors for which it is retried. */
   readonly retryExceptions?: boolean | readonly string[];
 }
@@ -106,6 +113,8 @@ const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "name",
   "maxRetries",
   "retryExceptions",
+  "retryDelayMs",
+  "timeLimitMs",
   "maxTaskRetries",
   "namespace",
   "getIfExists",
@@ -123,6 +132,7 @@ const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "workingDir",
 ];
 const LABEL_EXPRESSION = /^!?(in\([^()]*\)|exists\(\)|[^()]*)$/;
+const DURATION_MAX_MS = 365 * 24 * 3_600_000;
 const WARNINGS = 100; // further warnings about options are dropped
 const warned = new Set<string>();
 /** The fixed-point units in one unit of a resource. */
@@ -140,6 +150,8 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     resources,
     isolated,
     retryExceptions,
+    retryDelayMs,
+    timeLimitMs,
     lifetime,
     backpressure,
     scheduling,
@@ -156,6 +168,8 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     ...(isolated ? { isolation: Isolation.PROCESS } : {}),
     retryExceptions: retryExceptions !== undefined && retryExceptions !== false,
     retryExceptionNames: Array.isArray(retryExceptions) ? retryExceptions : [],
+    ...(retryDelayMs === undefined ? {} : { retryDelayNs: duration("retryDelayMs", retryDelayMs, true) }),
+    ...(timeLimitMs === undefined ? {} : { timeLimitNs: duration("timeLimitMs", timeLimitMs, false) }),
     ...(scheduling === undefined ? {} : { schedulingStrategy: { kind: strategy(scheduling) } }),
     ...(workingDir === undefined ? {} : { runtimeEnv: JSON.stringify({ working_dir: pathToFileURL(workingDir).href, env_vars: given.env ?? {} }) }),
     ...(backpressure === undefined ? {} : { generatorBackpressure: backpressure }),
@@ -213,7 +227,13 @@ export function invalid(message: string): MobulaError {
   return new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
 }
 
-/** Converts a time limit to the protocol's nanoseconds. */
+/** Converts a time limit or a retry delay to the protocol's nanoseconds. */
+function duration(name: string, ms: number, mayBeZero: boolean): bigint {
+  if (typeof ms === "number" && (ms > 0 || (mayBeZero && ms === 0)) && ms <= DURATION_MAX_MS) return BigInt(Math.ceil(ms * 1e6));
+  throw invalid(`the option ${name} must be a ${mayBeZero ? "non-negative" : "positive"} number, and at most 365 days`);
+}
+
+/** Converts a timeout to the protocol's nanoseconds. */
 export function nanoseconds(timeoutMs: number | undefined): number {
   if (timeoutMs === undefined) return 0;
   return Number(whole("timeoutMs", Math.max(1, Math.ceil(timeoutMs * 1e6))));

@@ -17,6 +17,7 @@ import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "
 import { joinRelay, reachCluster } from "./relay.js";
 import { saveVariables } from "./replay/task-file.js";
 import { countdown, RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
+import type { Stream } from "./stream.js";
 import { reportToSubmission, submissionVariables } from "./submission.js";
 import { enterLoad, isWorker, loading, running } from "./task.js";
 import { closeTracing, identifySpans, openTracing } from "./tracing.js";
@@ -309,7 +310,7 @@ export async function wait<R extends Ref<unknown>>(
 }
 
 /** Cancels the task that produces a result, unless it is done. `force` kills its process. `recursive` also cancels the tasks that it has submitted. */
-export function cancel(ref: Ref<unknown>, { force = false, recursive = false } = {}): void {
+export function cancel(ref: Ref<unknown> | Stream<unknown>, { force = false, recursive = false } = {}): void {
   const { session, entry } = heldBy(ref);
   session.cancel(entry, force, recursive);
 }

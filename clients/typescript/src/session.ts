@@ -328,6 +328,10 @@ export class Session {
     if (number === this.#latest) return number;
     if (number === undefined) {
       if (template.options?.priority && !this.welcome.priorities) throw noPriorities();
+      if ((template.options?.timeLimitNs || template.options?.retryDelayNs) && !this.welcome.timeOptions) {
+        const message = "the node has an earlier version, which has no time limits and retry delays: upgrade it";
+        throw new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
+      }
       const [oldest] = this.#templates;
       if (this.#templates.size >= TEMPLATES && oldest) {
         this.#templates.delete(oldest[0]);

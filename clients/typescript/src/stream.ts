@@ -67,6 +67,7 @@ export class Items implements ResultSink {
     this.#closed = true;
     for (const item of this.#arrived.splice(0)) this.#session.release(item);
     if (this.#stream.ready || this.#session.ended) return;
+    this.#stream.notify(); // wakes a waiting reader
     this.#consumed(NOBODY_READS);
     if (cancel) this.#session.cancel(this.#stream, false, false);
   }
@@ -90,7 +91,26 @@ export class Stream<T> implements AsyncIterable<T> {
     hold(this, held);
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<T, void, void> {
+  [Symbol.asyncIterator](): AsyncGenerator<T, void, void> {
+    return this.#cancelOnReturn(this.#values());
+  }
+
+  /** Yields refs to the items, whose values are fetched when they are asked for. */
+  refs(): AsyncGenerator<Ref<T>, void, void> {
+    return this.#cancelOnReturn(this.#refs());
+  }
+
+  /** Makes `return` cancel the task at once. A generator runs no `finally` block if it has not started, and none while it waits for an item. */
+  #cancelOnReturn<I>(generator: AsyncGenerator<I, void, void>): AsyncGenerator<I, void, void> {
+    const finish = generator.return.bind(generator);
+    generator.return = (value) => {
+      this.#items.close(true);
+      return finish(value);
+    };
+    return generator;
+  }
+
+  async *#values(): AsyncGenerator<T, void, void> {
     for await (const entry of this.#entries()) {
       const { session, read } = this.#held;
       try {
@@ -101,8 +121,7 @@ export class Stream<T> implements AsyncIterable<T> {
     }
   }
 
-  /** Yields refs to the items, whose values are fetched when they are asked for. */
-  async *refs(): AsyncGenerator<Ref<T>, void, void> {
+  async *#refs(): AsyncGenerator<Ref<T>, void, void> {
     const { session, read } = this.#held;
     for await (const entry of this.#entries()) yield new Ref<T>({ session, entry, ...(read ? { read } : {}) });
   }

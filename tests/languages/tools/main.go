@@ -86,7 +86,13 @@ func (c *Counter) Add(by int) int {
 }
 
 func main() {
-	if err := drive(context.Background(), os.Stdout, len(os.Args) > 1); err != nil {
+	var err error
+	if len(os.Args) > 1 && os.Args[1] == "stop" {
+		err = stopAll(context.Background(), os.Stdout)
+	} else {
+		err = drive(context.Background(), os.Stdout, len(os.Args) > 1)
+	}
+	if err != nil {
 		_, _ = os.Stderr.WriteString(err.Error() + "\n") // there is nobody else to tell
 		os.Exit(1)                                       //nolint:forbidigo // this is main
 	}

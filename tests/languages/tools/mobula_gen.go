@@ -8,6 +8,7 @@ import (
 	"context"
 	"iter"
 	"reflect"
+	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/stub"
@@ -112,12 +113,73 @@ func FailRefs(ctx context.Context, text mobula.Ref[string], opts ...mobula.Optio
 	return stub.Submit0(call)
 }
 
+// SpinRemote submits Spin as a task and returns at once.
+//
+// Spin has no context through which it could be stopped.
+func SpinRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Spin, 0, opts)
+	return stub.Submit1[int](call)
+}
+
+// TicksRemote submits Ticks as a task and returns at once.
+//
+// Ticks yields until it is stopped, and then creates a file.
+func TicksRemote(ctx context.Context, path string, opts ...mobula.Option) mobula.Stream[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Ticks, 1, opts)
+	stub.Arg(call, path)
+	return stub.SubmitStream[int](call)
+}
+
+// TicksRefs is TicksRemote with refs for arguments: the task starts when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func TicksRefs(ctx context.Context, path mobula.Ref[string], opts ...mobula.Option) mobula.Stream[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Ticks, 1, opts)
+	stub.ArgRef(call, path)
+	return stub.SubmitStream[int](call)
+}
+
 // WaitRemote submits Wait as a task and returns at once.
 //
 // Wait waits until it is cancelled.
 func WaitRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}] {
 	call := stub.NewCall(ctx, mobulaFuncs.Wait, 0, opts)
 	return stub.Submit0(call)
+}
+
+// ClockHandle refers to an actor of type Clock, which lives in a process of the cluster.
+//
+// Clock has an endless stream.
+type ClockHandle struct{ mobula.Handle }
+
+// NewClockRemote makes an actor with NewClock and returns its handle at once.
+//
+// NewClock returns a Clock.
+func NewClockRemote(ctx context.Context, opts ...mobula.Option) ClockHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewClock, 0, opts)
+	return ClockHandle{Handle: stub.SubmitActor(call)}
+}
+
+// GetClock returns the handle of the living Clock actor with the name.
+func GetClock(ctx context.Context, name string, opts ...mobula.Option) (ClockHandle, error) {
+	handle, err := stub.GetActor(ctx, mobulaFuncs.Clock, name, opts)
+	return ClockHandle{Handle: handle}, err
+}
+
+// TicksRemote calls Ticks on the actor and returns at once.
+//
+// Ticks is like the function Ticks.
+func (h ClockHandle) TicksRemote(ctx context.Context, path string, opts ...mobula.Option) mobula.Stream[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Clock_Ticks, 1, opts)
+	stub.Arg(call, path)
+	return stub.SubmitStream[int](call)
+}
+
+// TicksRefs is TicksRemote with refs for arguments: the call runs when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func (h ClockHandle) TicksRefs(ctx context.Context, path mobula.Ref[string], opts ...mobula.Option) mobula.Stream[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Clock_Ticks, 1, opts)
+	stub.ArgRef(call, path)
+	return stub.SubmitStream[int](call)
 }
 
 // CounterHandle refers to an actor of type Counter, which lives in a process of the cluster.
@@ -167,6 +229,7 @@ func (h CounterHandle) AddRefs(ctx context.Context, by mobula.Ref[int], opts ...
 
 // mobulaFuncs holds what this package has registered.
 var mobulaFuncs struct {
+	Clock       *stub.Class
 	Counter     *stub.Class
 	Add         *stub.Func
 	Count       *stub.Func
@@ -174,7 +237,11 @@ var mobulaFuncs struct {
 	Double      *stub.Func
 	Echo        *stub.Func
 	Fail        *stub.Func
+	Spin        *stub.Func
+	Ticks       *stub.Func
 	Wait        *stub.Func
+	NewClock    *stub.Func
+	Clock_Ticks *stub.Func
 	NewCounter  *stub.Func
 	Counter_Add *stub.Func
 }
@@ -182,6 +249,9 @@ var mobulaFuncs struct {
 // init registers the package's functions. They are not registered where mobulaFuncs is declared, because a
 // function that calls its own stub would then be part of its own initialisation.
 func init() {
+	mobulaFuncs.Clock = stub.Actor(stub.ActorInfo{
+		Name: "github.com/mobula-dev/mobula/tests/languages/tools.Clock",
+	})
 	mobulaFuncs.Counter = stub.Actor(stub.ActorInfo{
 		Name: "github.com/mobula-dev/mobula/tests/languages/tools.Counter",
 	})
@@ -277,6 +347,36 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.Spin = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Spin",
+		Fingerprint: 0x64cf53405217460e,
+		Returns:     1,
+		Options:     []mobula.Option{mobula.TimeLimit(20 * time.Millisecond)},
+		Types:       []reflect.Type{reflect.TypeFor[func() int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := Spin()
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Ticks = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Ticks",
+		Fingerprint: 0x475952c9ed246c28,
+		Params:      []string{"path"},
+		Returns:     1,
+		Stream:      true,
+		Types:       []reflect.Type{reflect.TypeFor[func(string) int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			path := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			return stub.Yield(out, Ticks(path))
+		},
+	})
 	mobulaFuncs.Wait = stub.Function(stub.FuncInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Wait",
 		Fingerprint: 0x34393716ac050fc0,
@@ -288,6 +388,31 @@ func init() {
 				return out.Fail(err)
 			}
 			return out.Err()
+		},
+	})
+	mobulaFuncs.NewClock = stub.Constructor(mobulaFuncs.Clock, stub.ConstructorInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.NewClock",
+		Fingerprint: 0x0cbbc16939ae2f81,
+		Handler: func(ctx context.Context, in *stub.Args) (any, error) {
+			if err := in.Err(); err != nil {
+				return nil, err
+			}
+			return NewClock(), nil
+		},
+	})
+	mobulaFuncs.Clock_Ticks = stub.Method(mobulaFuncs.Clock, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Clock.Ticks",
+		Fingerprint: 0xf89bce83577ba59b,
+		Params:      []string{"path"},
+		Returns:     1,
+		Stream:      true,
+		Types:       []reflect.Type{reflect.TypeFor[func(string) int]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			path := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			return stub.Yield(out, actor.(*Clock).Ticks(path))
 		},
 	})
 	mobulaFuncs.NewCounter = stub.Constructor(mobulaFuncs.Counter, stub.ConstructorInfo{
@@ -336,8 +461,16 @@ func _() {
 	var _ EchoHasChanged_RunGoGenerate = Echo
 	type FailHasChanged_RunGoGenerate func(string) error
 	var _ FailHasChanged_RunGoGenerate = Fail
+	type SpinHasChanged_RunGoGenerate func() int
+	var _ SpinHasChanged_RunGoGenerate = Spin
+	type TicksHasChanged_RunGoGenerate func(string) iter.Seq[int]
+	var _ TicksHasChanged_RunGoGenerate = Ticks
 	type WaitHasChanged_RunGoGenerate func(context.Context) error
 	var _ WaitHasChanged_RunGoGenerate = Wait
+	type NewClockHasChanged_RunGoGenerate func() *Clock
+	var _ NewClockHasChanged_RunGoGenerate = NewClock
+	type ClockTicksHasChanged_RunGoGenerate func(*Clock, string) iter.Seq[int]
+	var _ ClockTicksHasChanged_RunGoGenerate = (*Clock).Ticks
 	type NewCounterHasChanged_RunGoGenerate func(int) *Counter
 	var _ NewCounterHasChanged_RunGoGenerate = NewCounter
 	type CounterAddHasChanged_RunGoGenerate func(*Counter, int) int
@@ -355,7 +488,12 @@ func init() {
 {"name":"Double","id":"github.com/mobula-dev/mobula/tests/languages/tools.Double","doc":"Double returns the numbers times two.","parameters":[{"name":"xs","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]},
 {"name":"Echo","id":"github.com/mobula-dev/mobula/tests/languages/tools.Echo","doc":"Echo returns what it is given.","parameters":[{"name":"v","type":{"kind":"KIND_ANY"}}],"results":[{"type":{"kind":"KIND_ANY"}}]},
 {"name":"Fail","id":"github.com/mobula-dev/mobula/tests/languages/tools.Fail","doc":"Fail returns an error with a text.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}]},
+{"name":"Spin","id":"github.com/mobula-dev/mobula/tests/languages/tools.Spin","doc":"Spin has no context through which it could be stopped.","results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"time_limit":"0.02s"}},
+{"name":"Ticks","id":"github.com/mobula-dev/mobula/tests/languages/tools.Ticks","doc":"Ticks yields until it is stopped, and then creates a file.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"Wait","id":"github.com/mobula-dev/mobula/tests/languages/tools.Wait","doc":"Wait waits until it is cancelled."}],"actors":[
+{"name":"Clock","id":"github.com/mobula-dev/mobula/tests/languages/tools.Clock","doc":"Clock has an endless stream.","constructors":[
+{"name":"NewClock","id":"github.com/mobula-dev/mobula/tests/languages/tools.NewClock","doc":"NewClock returns a Clock."}],"methods":[
+{"name":"Ticks","id":"github.com/mobula-dev/mobula/tests/languages/tools.Clock.Ticks","doc":"Ticks is like the function Ticks.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true}]},
 {"name":"Counter","id":"github.com/mobula-dev/mobula/tests/languages/tools.Counter","doc":"Counter counts.","constructors":[
 {"name":"NewCounter","id":"github.com/mobula-dev/mobula/tests/languages/tools.NewCounter","doc":"NewCounter returns a Counter that begins at n.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
 {"name":"Add","id":"github.com/mobula-dev/mobula/tests/languages/tools.Counter.Add","doc":"Add adds to the count and returns it.","parameters":[{"name":"by","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}]}

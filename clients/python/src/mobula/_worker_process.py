@@ -142,6 +142,7 @@ def main(role: takeover.Role) -> NoReturn:
             worker_id=role.worker,
             program=os.path.basename(sys.argv[0] or "python"),
             uses_permits=True,
+            reports_starts=True,
         )
         s = Session(connection, hello)
         if role.socket:

@@ -3,7 +3,7 @@
 ```text
 RayError (MobulaError)
 ├── RayTaskError                      a task or method raised; also an instance of the exception's class
-├── TaskCancelledError
+├── TaskCancelledError, TimeLimitExceededError
 ├── GetTimeoutError                   also a TimeoutError
 ├── RayActorError
 │   ├── ActorDiedError                permanently dead
@@ -152,6 +152,10 @@ class OutOfMemoryError(RayError):
     def __init__(self, message: str = "The worker was killed for lack of memory.") -> None:
         super().__init__(message)
         self.message = message
+
+
+class TimeLimitExceededError(RayError):
+    """The task ran for longer than its ``time_limit``, and its process was killed. It is not a TimeoutError, because waiting again does not help."""
 
 
 class TaskUnschedulableError(RayError):

@@ -33,7 +33,7 @@ def test_t06_a_crash_uses_a_retry(one: Site, runs: RunLog) -> None:
 def test_t07_errors_are_retried_on_request(one: Site, runs: RunLog) -> None:
     """An exception in a task is retried only with `retry_exceptions`, and the call's option overrides the function's."""
 
-    @mobula.remote(retry_exceptions=True, max_retries=2)
+    @mobula.remote(retry_exceptions=True, max_retries=2, retry_delay=0)
     def fail() -> None:
         raise KeyError(runs.add())
 

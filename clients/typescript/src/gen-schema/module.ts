@@ -29,6 +29,8 @@ const optionNames: Readonly<Record<string, string>> = {
   memory: "memory",
   priority: "priority",
   maxRetries: "max_retries",
+  retryDelayMs: "retry_delay",
+  timeLimitMs: "time_limit",
   maxRestarts: "max_restarts",
   maxTaskRetries: "max_task_retries",
   maxPendingCalls: "max_pending_calls",
@@ -236,9 +238,9 @@ export class Module {
     let returns = 1;
     for (const property of node?.properties ?? []) {
       const name = property.name?.text ?? "";
-      const value = this.#plain(property.initializer);
+      const value = property.initializer ? this.#source(property.initializer).replace(/(?<=\d)_/g, "") : "";
       if (name === "numReturns") returns = Number(value) || 1;
-      if (optionNames[name] && /^-?[\d.]+$/.test(value)) texts.push([optionNames[name], value]);
+      if (optionNames[name] && /^-?[\d.]+$/.test(value)) texts.push([optionNames[name], name.endsWith("Ms") ? `${value}ms` : value]);
     }
     texts.sort();
     return { texts: texts.length > 0 ? Object.fromEntries(texts) : undefined, returns };

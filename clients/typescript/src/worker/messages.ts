@@ -35,6 +35,8 @@ export interface Execute {
   checkpoint: Resolved | undefined;
   /** Whether the task may start only with a permit. */
   needsPermit: boolean;
+  /** Whether the node must be told when the function starts. */
+  reportStart: boolean;
 }
 
 export function decodeExecute(payload: Uint8Array): Execute {
@@ -57,6 +59,7 @@ export function decodeExecute(payload: Uint8Array): Execute {
     gpus: [],
     checkpoint: undefined,
     needsPermit: false,
+    reportStart: false,
   };
   for (const message = new Reader(payload); message.next(); ) {
     if (message.field === 1) execute.task = message.encoded;
@@ -77,6 +80,7 @@ export function decodeExecute(payload: Uint8Array): Execute {
     else if (message.field === 15) execute.keywords.push(message.text);
     else if (message.field === 18) execute.checkpoint = decodeResolved(message.bytes);
     else if (message.field === 19) execute.needsPermit = message.number !== 0;
+    else if (message.field === 70) execute.reportStart = message.number !== 0;
   }
   return execute;
 }
@@ -140,9 +144,10 @@ export function encodeBlocked(task: TaskNumber, returned: readonly TaskNumber[],
   return message.take();
 }
 
-export function encodeUnblocked(task: TaskNumber): Uint8Array {
-  const message = new Writer(FIELD_BYTES);
+export function encodeUnblocked(task: TaskNumber, started = false): Uint8Array {
+  const message = new Writer(2 * FIELD_BYTES);
   message.same(1, task);
+  if (started) message.uint(2, 1);
   return message.take();
 }
 

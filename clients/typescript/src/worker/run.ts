@@ -15,7 +15,7 @@ import { readResolved, resolveAt, withKeywords } from "./arguments.js";
 import { Checkpointer } from "./checkpoint.js";
 import { encodeFailure, errorNames } from "./failure.js";
 import { assignGpus } from "./gpus.js";
-import { encodeDone, type TaskOutcome } from "./messages.js";
+import { encodeDone, encodeUnblocked, type TaskOutcome } from "./messages.js";
 import type { Call, Worker } from "./worker.js";
 
 /** Runs one task and sends its outcome to the node. If user code throws, the error is the task's outcome. */
@@ -34,6 +34,11 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
     const code = await codeOf(worker, call);
     const args = await argumentsOf(worker, call);
     worker.contracts.convert(template, args);
+    if (execute.reportStart) {
+      session.send(FrameKind.UNBLOCKED, encodeUnblocked(call.number, true));
+      await new Promise((resolve) => session.whenWritten(resolve)); // the function may never return to the event loop
+    }
+    call.check(); // loading the code may have taken long
     call.began = true;
     const attributes = {
       "mobula.task.id": Buffer.from(execute.taskId).toString("hex"),

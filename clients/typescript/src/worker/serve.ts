@@ -26,6 +26,7 @@ export async function serveNode(role: Role, finder: Finder): Promise<void> {
     workerId: role.worker,
     readsFiles: true,
     usesPermits: true,
+    reportsStarts: true,
     resultCreditBytes: BigInt(RESULT_WINDOW),
   };
   const early: Parameters<Worker["take"]>[] = [];

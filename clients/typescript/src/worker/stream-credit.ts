@@ -9,6 +9,7 @@ import { encodeYield } from "./messages.js";
 import type { Call } from "./worker.js";
 
 const ITEM_BYTES = 512; // the credit that an item costs in addition to its length
+const READER_LEFT = 3 * 2 ** 62; // the read count that asks the producer to finish at its next item
 const SHARE_MS = 5; // how long a generator that never waits may block the event loop
 
 /** Limits how much the tasks of this process yield, by the node's credit and by the reader's progress. See docs/protocol.md, section 6. */
@@ -39,6 +40,7 @@ export class StreamCredit {
     let index = 0;
     let pausedAt = performance.now();
     for await (const item of items) {
+      if (call.read >= READER_LEFT) break;
       index++;
       await this.#until(call, () => this.#used < this.#credit || call.read >= index - 1);
       const { packed, uses } = packFor(this.#session, item, `item ${index}`);

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/internal/cause"
 )
 
 // ErrUnread means that nobody reads a stream any more.
@@ -114,6 +115,9 @@ func Take[T any](ctx context.Context, rt *Runtime, o *session.Object) (T, error)
 
 // NextItem waits for the next item of a stream and returns it. After the last item it returns nil and the stream's error, if there is one.
 func NextItem(ctx context.Context, rt *Runtime, s *session.Stream) (*session.Object, error) {
+	if err := cause.Of(ctx); err != nil && !s.End().Ready() { // Next never waits, and so never sees this, while the producer is ahead.
+		return nil, rt.waitError(ctx, s.End(), err)
+	}
 	o, err := s.Next(ctx, Blocker(ctx, rt))
 	if errors.Is(err, session.ErrStreamClosed) {
 		return nil, err

@@ -58,6 +58,9 @@ func (s *Session) templateLocked(src TemplateSource) (uint32, error) {
 	if m.GetOptions().GetPriority() != 0 && !s.Welcome().GetPriorities() {
 		return 0, ErrNoPriorities
 	}
+	if o := m.GetOptions(); (o.GetTimeLimitNs() != 0 || o.GetRetryDelayNs() != 0) && !s.Welcome().GetTimeOptions() {
+		return 0, errors.New("the node has an earlier version, which has no time limits and retry delays: upgrade it")
+	}
 	number, used := t.take()
 	if used {
 		if err := s.sendLocked(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: number}); err != nil {

@@ -279,9 +279,11 @@ def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: flo
 def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = True) -> None:
     """Cancels a task. A task that has not started is dropped. A running task gets a KeyboardInterrupt, or is killed with ``force``.
 
-    A running actor method can check ``get_runtime_context().is_canceled()``. If the method is async, its asyncio task is cancelled. With
-    ``recursive``, the tasks that the task submitted are cancelled too. The task's refs raise TaskCancelledError, unless it finished first. Raises
-    TypeError if the argument is not a ref, and ValueError for ``force`` with an actor method.
+    A running actor method can check ``get_runtime_context().is_canceled()``. If the method is async, its asyncio task is cancelled. A
+    generator method stops at its next item.
+
+    With ``recursive``, the tasks that the task submitted are cancelled too. The task's refs raise TaskCancelledError, unless it finished first.
+    Raises TypeError if the argument is not a ref, and ValueError for ``force`` with an actor method.
     """
     if isinstance(ray_waitable, ObjectRefGenerator):
         ray_waitable = ray_waitable._generator_ref

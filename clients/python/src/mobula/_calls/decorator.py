@@ -56,7 +56,8 @@ def remote(*args: Any, **options: Any) -> Any:
     Both take these options: num_cpus, num_gpus, memory, resources, accelerator_type, label_selector, fallback_strategy, name, runtime_env,
     scheduling_strategy, priority, enable_task_events and _labels.
 
-    Functions also take num_returns, portable, max_retries, retry_exceptions, max_calls and _generator_backpressure_num_objects.
+    Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, time_limit, max_calls and
+    _generator_backpressure_num_objects.
 
     Classes also take max_restarts, max_task_retries, max_pending_calls, max_concurrency, concurrency_groups, allow_out_of_order_execution,
     lifetime, namespace and get_if_exists.

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, ParamSpec, TypeVar, Un
 from mobula._calls.bind import bind_function
 from mobula._calls.call import FUNCTION, ISOLATED, PYTHON, Call, fitting_name, full_name, is_coroutine, is_generator, set_returns
 from mobula._calls.code import Code
+from mobula._calls.durations import fill_durations
 from mobula._calls.options import UNITS, captured, check_fits, check_task, clamp, fill_common, fill_retries, max_retries_default, num_returns
 from mobula._calls.signature import ANYTHING, Signature, signature_of
 from mobula._session.process import Capture, process, session
@@ -172,6 +173,7 @@ def task_template(name: str, options: Mapping[str, Any], returns: int | str) -> 
     retries = options.get("max_retries")
     out.max_retries = clamp(max_retries_default() if retries is None else retries)
     fill_retries(out, options.get("retry_exceptions"))
+    fill_durations(out, options)
     max_calls = options.get("max_calls")
     if max_calls is None and options.get("num_gpus"):
         max_calls = 1  # the worker exits after the task, which frees the GPU's memory

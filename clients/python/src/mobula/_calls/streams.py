@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 from mobula import _values
 from mobula._calls.ids import TaskID
 from mobula._calls.refs import INDEX_0, ObjectRef
+from mobula._session.shared_types import READER_LEFT
 
 if TYPE_CHECKING:
     import asyncio
@@ -41,9 +42,11 @@ class ObjectRefGenerator(Generic[T_co]):
 
     If the task fails, the last ref of the stream has the error. A stream belongs to the process that submitted the task. Its items can be passed to
     other processes, but the stream cannot.
+
+    If you leave a loop over the stream and then drop the stream, the task finishes at its next item, unless you have called ``completed``.
     """
 
-    __slots__ = ("__weakref__", "_ended", "_made", "_ref", "_stream", "_taken")
+    __slots__ = ("__weakref__", "_awaited", "_ended", "_looped", "_made", "_ref", "_stream", "_taken")
 
     def __init__(self, task_id: bytes, s: Session, method: bool = False) -> None:
         self._ref: ObjectRef[int] = ObjectRef(task_id + INDEX_0, s, method)
@@ -51,14 +54,19 @@ class ObjectRefGenerator(Generic[T_co]):
         self._taken = 0  # the number of items returned
         self._made: list[ObjectRef[Any]] = []  # the ref of the next item, if an interrupt came before it was returned
         self._ended = False  # the end of the stream, or its error, was returned
+        self._looped = False  # a loop has begun; as in Ray, a stream that is only read with next() runs to its end
+        self._awaited = False  # completed() was called
 
     def __del__(self) -> None:
         try:
+            if self._looped and not self._awaited:
+                self._stream.last_count = READER_LEFT
             self._stream.close()
         except AttributeError:  # __init__ failed, or the interpreter is shutting down
             pass
 
     def __iter__(self) -> Iterator[ObjectRef[T_co]]:
+        self._looped = True
         return self
 
     def __next__(self) -> ObjectRef[T_co]:
@@ -101,6 +109,7 @@ class ObjectRefGenerator(Generic[T_co]):
         return None
 
     def __aiter__(self) -> AsyncIterator[ObjectRef[T_co]]:
+        self._looped = True
         return self
 
     async def __anext__(self) -> ObjectRef[T_co]:
@@ -140,6 +149,7 @@ class ObjectRefGenerator(Generic[T_co]):
 
         After this call, backpressure no longer blocks the task, because a caller that waits for the end might not read any items first.
         """
+        self._awaited = True
         if not self._stream.ended:
             self._ref._session.consumed(self._ref._id[:16], _ALL)
         return self._ref

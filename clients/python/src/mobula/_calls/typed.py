@@ -298,6 +298,8 @@ class TaskOptions(Options, total=False):
     max_retries: int | None
     portable: bool
     retry_exceptions: RetryExceptions
+    retry_delay: float | None
+    time_limit: float | None
     _generator_backpressure_num_objects: int | None
     _num_objects_per_yield: int | None
 
@@ -332,6 +334,7 @@ class MethodOptions(TypedDict, total=False):
     max_task_retries: int | None
     portable: bool
     retry_exceptions: RetryExceptions
+    retry_delay: float | None
     tensor_transport: str | None
     _generator_backpressure_num_objects: int | None
     _num_objects_per_yield: int | None

@@ -14,7 +14,7 @@ from mobula._annotations import read_signature
 from mobula._calls.function import RemoteFunction
 from mobula._debug import task_file
 from mobula._debug.task_file import SavedTask
-from mobula._worker import portable, run
+from mobula._worker import async_generator, portable, run
 from mobula.exceptions import InvalidArgumentError, NotFoundError
 
 PYTHON_VERSION = f"{sys.version_info[0]}.{sys.version_info[1]}"
@@ -82,5 +82,5 @@ def complete(call: Callable[[], Any]) -> Any:
     """Makes a call, and runs a generator to its end."""
     value = call()
     if isinstance(value, AsyncGeneratorType):
-        value = run.iterate_async(value)
+        value = async_generator.iterate(value)
     return list(value) if isinstance(value, GeneratorType) else value

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.shared_types import ITEM_OVERHEAD, U64, PackedValue, Waiter, encode_value
+from mobula._session.shared_types import ITEM_OVERHEAD, READER_LEFT, U64, PackedValue, Waiter, encode_value
 from mobula._wire import frames, tags
 from mobula._wire.frames import frame, varint
 
@@ -72,6 +72,14 @@ class Items:
     def on_yield(self, execute: session_pb2.Execute, index: int, callback: Callable[[], object]) -> None:
         """Calls callback once when `may_yield` may have become true: immediately, or later on the reading thread."""
         self._call_when(execute, partial(self.may_yield, execute, index), callback)
+
+    def is_cancelled(self, execute: session_pb2.Execute) -> bool:
+        """Reports whether the task was cancelled."""
+        return execute.handle in self._cancelled
+
+    def reader_left(self, execute: session_pb2.Execute) -> bool:
+        """Reports whether the reader has asked the task to finish at its next item."""
+        return self._read.get(execute.handle) == READER_LEFT
 
     # --- backpressure -----------------------------------------------------------------------------------------------------------
     def may_go_on(self, execute: session_pb2.Execute, items: int) -> bool:

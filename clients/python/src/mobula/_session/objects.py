@@ -11,7 +11,6 @@ from mobula._session.shared_types import (
     FORMAT_ERROR,
     IDS_MAX,
     INDEX_0,
-    NOBODY_READS,
     OVERFLOW_CACHE,
     PENDING,
     READY,
@@ -363,7 +362,8 @@ class Objects(Core):
         while streams:
             stream = streams[0]
             if not (stream.abandoned or stream.ended or self._ended):
-                self.append(frame(frames.CONSUMED, session_pb2.Consumed(object_id=stream.task_id + INDEX_0, items=NOBODY_READS).SerializeToString()))
+                consumed = session_pb2.Consumed(object_id=stream.task_id + INDEX_0, items=stream.last_count)
+                self.append(frame(frames.CONSUMED, consumed.SerializeToString()))
                 stream.abandoned = True  # set last, because sending the frame twice is harmless
             while stream.taken < stream.arrived:
                 stream.taken += 1

@@ -114,6 +114,7 @@ class Session(Connection):
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
         self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
         self.bundle_selectors, self.submit_names, self.priorities = welcome.bundle_selectors, welcome.submit_names, welcome.priorities
+        self.time_options = welcome.time_options
         self.reconnects, self.adopts = hello.reconnects, welcome.adopts
         self.adoptions: Adoptions | None = None
         self.waits = Waits(self, self._values)

@@ -28,6 +28,8 @@ CACHED_MAX = 256
 """The size up to which this process keeps a copy of every value that it puts."""
 ITEM_OVERHEAD = 512
 """The item credit that each stream item uses in addition to its size in bytes."""
+READER_LEFT = 3 << 62
+"""Like NOBODY_READS, and also asks the producer to finish at its next item."""
 NOBODY_READS = 1 << 63
 """The count of read items that is reported when a stream is dropped."""
 ASKED_MAX = 16

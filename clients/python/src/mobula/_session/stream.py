@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mobula._session.shared_types import U32, GetTimeout, Waiter
+from mobula._session.shared_types import NOBODY_READS, U32, GetTimeout, Waiter
 
 if TYPE_CHECKING:
     from mobula._session.connection import Connection
@@ -23,10 +23,11 @@ class Stream:
         arrived: items 1 to `arrived` have arrived.
         taken: how many items were returned.
         ended: no more items will arrive.
+        last_count: the read count that close() reports: NOBODY_READS or READER_LEFT.
         abandoned: the node was told that the stream has no reader. Guarded by the session's lock.
     """
 
-    __slots__ = ("_session", "abandoned", "arrived", "closed", "ended", "taken", "task_id")
+    __slots__ = ("_session", "abandoned", "arrived", "closed", "ended", "last_count", "taken", "task_id")
 
     def __init__(self, session: Connection, task_id: bytes) -> None:
         self._session = session
@@ -36,6 +37,7 @@ class Stream:
         self.ended = False
         self.closed = False
         self.abandoned = False
+        self.last_count = NOBODY_READS
 
     def next(self, timeout: float | None = None) -> bytes | None:
         """Waits for the next item and returns its id. Returns None if the stream has ended and all items were taken. Raises GetTimeout."""

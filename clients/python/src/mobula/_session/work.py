@@ -138,6 +138,12 @@ class Work:
         """
         return self._payloads.open(object_id, encoded, execute.handle)
 
+    def report_start(self, handle: int) -> None:
+        """Tells the node that a task's function starts. The frame is written now, because the function may never release the GIL."""
+        with self._connection.lock:
+            self._connection.append(frame(frames.UNBLOCKED, session_pb2.Unblocked(handle=handle, started=True).SerializeToString()))
+        self._connection.conn.flush()
+
     # --- outcomes ---------------------------------------------------------------------------------------------------------------
     def done(
         self,

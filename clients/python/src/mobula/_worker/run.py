@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import cache, partial
 from itertools import islice
 from types import AsyncGeneratorType, GeneratorType, ModuleType, NoneType
@@ -67,8 +67,8 @@ class Entry:
     """A loaded template: its code and the form of its results."""
 
     __slots__ = (
-        "backpressure", "capture", "dynamic", "function", "group", "kind", "max_calls", "name", "plain", "portable", "retries", "returns", "runs",
-        "short", "streaming", "threads", "with_gpus",
+        "backpressure", "capture", "dynamic", "function", "group", "kind", "limited", "max_calls", "name", "plain", "portable", "retries",
+        "returns", "runs", "short", "streaming", "threads", "with_gpus",
     )  # fmt: skip
 
     def __init__(self, template: task_pb2.Template, function: Callable[..., Any] | None) -> None:
@@ -85,6 +85,7 @@ class Entry:
         self.max_calls = template.options.max_calls
         group = template.options.scheduling_strategy.placement_group
         self.capture = Capture(group.placement_group_id) if group.capture_child_tasks else None
+        self.limited = template.options.time_limit_ns > 0
         self.runs = 0
         self.retries: bool = template.options.retry_exceptions
         self.plain = self.returns == 1 and not (self.streaming or self.dynamic or self.portable)  # one result that needs no special handling
@@ -175,7 +176,9 @@ def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
     if entry.plain and kind is not GeneratorType and kind is not AsyncGeneratorType:
         return [_values.pack(value)]
     if kind is AsyncGeneratorType and entry.function is not None:  # only for a function; an actor's async generator runs in the actor's loop
-        value = iterate_async(value)
+        from mobula._worker.async_generator import iterate
+
+        value = iterate(value)
     if entry.streaming:
         count = _stream(s, entry, value, execute)
         return [_values.pack(count if entry.portable else None)]  # Ray's completed() is a ref of None
@@ -230,18 +233,12 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
     return items
 
 
-def iterate_async(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
-    """Iterates over an async generator in its own event loop."""
-    import asyncio
-
-    end = object()
-
-    async def following() -> Any:
-        return await anext(items, end)
-
-    with asyncio.Runner() as runner:
-        while (item := runner.run(following())) is not end:
-            yield item
+def _note_cancelled(s: Session, execute: session_pb2.Execute) -> bool:
+    """Reports whether the running task was cancelled, and marks it. The thread that has read the cancellation may not have done that yet."""
+    cancelled = s.work.items.is_cancelled(execute)
+    if cancelled and (task := current.get()) is not None:
+        task.cancelled = True
+    return cancelled
 
 
 adapt_stream: Callable[[Iterable[Any]], Iterable[Any]] = iter
@@ -251,12 +248,21 @@ adapt_stream: Callable[[Iterable[Any]], Iterable[Any]] = iter
 def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> int:
     """Streams the items of a generator, and returns their number."""
     items, index = s.work.items, 0
-    for item in adapt_stream(value):
-        index += 1
-        items.yield_item(execute, index, _pack(item, entry, f"item {index}"))
-        del item
-        if entry.backpressure > 0:
-            items.wait_consumed(execute, index - entry.backpressure + 1)
+    try:
+        for item in adapt_stream(value):
+            if items.reader_left(execute):
+                break
+            index += 1
+            items.yield_item(execute, index, _pack(item, entry, f"item {index}"))
+            del item
+            if entry.backpressure > 0:
+                items.wait_consumed(execute, index - entry.backpressure + 1)
+            if _note_cancelled(s, execute):
+                raise KeyboardInterrupt
+    finally:
+        _note_cancelled(s, execute)  # a marked task gets no further interrupt
+        if type(value) is GeneratorType:
+            value.close()  # its clean-up is part of the task
     return index
 
 
@@ -266,15 +272,23 @@ async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], exec
 
     loop = asyncio.get_running_loop()
     items, index = s.work.items, 0
-    async for item in value:
-        index += 1
-        while not items.may_yield(execute, index):
-            await _told(loop, partial(items.on_yield, execute, index))
-        items.yield_item(execute, index, _pack(item, entry, f"item {index}"))
-        del item
-        await asyncio.sleep(0)  # a generator that never awaits must not starve other calls
-        while entry.backpressure > 0 and not items.may_go_on(execute, index - entry.backpressure + 1):
-            await _told(loop, partial(items.on_consumed, execute, index - entry.backpressure + 1))
+    try:
+        async for item in value:
+            if items.reader_left(execute):
+                break
+            index += 1
+            while not items.may_yield(execute, index):
+                await _told(loop, partial(items.on_yield, execute, index))
+            items.yield_item(execute, index, _pack(item, entry, f"item {index}"))
+            del item
+            await asyncio.sleep(0)  # a generator that never awaits must not starve other calls
+            while entry.backpressure > 0 and not items.may_go_on(execute, index - entry.backpressure + 1):
+                await _told(loop, partial(items.on_consumed, execute, index - entry.backpressure + 1))
+            if _note_cancelled(s, execute):
+                raise asyncio.CancelledError
+    finally:
+        if type(value) is AsyncGeneratorType:
+            await value.aclose()  # its clean-up is part of the task
     return [_values.pack(index if entry.portable else None)]
 
 
@@ -329,6 +343,8 @@ def _put_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execut
     try:
         for item in value:
             refs.append(ObjectRef(s.put(_pack(item, entry, f"item {len(refs)}")), s))
+            if _note_cancelled(s, execute):
+                raise KeyboardInterrupt
     except Exception as e:  # from user code
         error = pack_error(e, entry, execute, None, "")
         refs.append(ObjectRef(s.put(Packed(_values.ERROR, error, [], [], len(error))), s))

@@ -10,7 +10,7 @@ The node cancels a task with a frame and a signal. The session's signal handler 
 calls `Worker._control`.
 
 * A task on the main thread gets KeyboardInterrupt, but only while `_interruptible` names it. That field is set just around the user's function.
-* A running method sees a flag. For an async method, its asyncio task is cancelled.
+* A running method sees a flag. For an async method, its asyncio task is cancelled. A generator is closed at its next item.
 * A queued call fails without running. The thread that removes a call from its queue sends the outcome, so no call has two outcomes.
 
 If calls run concurrently, the main thread is free to handle messages in order of arrival. A cancellation then finds its call queued, running or
@@ -69,6 +69,7 @@ class Worker:
         self.lanes: Lanes | None = None  # set if the actor's methods run concurrently
         self.actor_repr = ""  # the result of the class's own __repr__
         self._interruptible = 0  # the handle of the main thread's task while it may get KeyboardInterrupt, or 0
+        self.on_cancel: Callable[[], None] | None = None  # replaces that KeyboardInterrupt while a task runs an event loop
         self.devices = assigned.Devices()
         self.threads = threads.Threads()
         self._ending = False
@@ -159,7 +160,9 @@ class Worker:
         elif not task.cancelled:
             task.cancelled = True
             if not task.actor_id and handle == self._interruptible:
-                raise KeyboardInterrupt
+                if self.on_cancel is None:
+                    raise KeyboardInterrupt
+                self.on_cancel()
 
     def _drop(self, handle: int) -> None:
         """Fails a cancelled task that is queued for the main thread."""
@@ -255,6 +258,8 @@ class Worker:
             process.capture = entry.capture
             function = entry.function if kind == FUNCTION else self._construct(execute, task, entry)
         args, kwargs = run.arguments(self.session, execute, entry, entry.function.__init__ if kind == ACTOR else function)  # type: ignore[misc]
+        if entry.limited and execute.report_start:
+            self.work.report_start(task.handle)
         self._interruptible = task.handle
         if task.cancelled:
             raise KeyboardInterrupt

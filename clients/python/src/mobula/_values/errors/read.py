@@ -268,6 +268,7 @@ _MAKERS: dict[int, Callable[[pb.ErrorValue], x.RayError]] = {
     pb.ERROR_KIND_UNAVAILABLE: _maker(x.UnavailableError),
     pb.ERROR_KIND_SESSION_CLOSED: _maker(x.SessionClosedError),
     pb.ERROR_KIND_OUT_OF_MEMORY: _maker(x.OutOfMemoryError),
+    pb.ERROR_KIND_TIME_LIMIT_EXCEEDED: _maker(x.TimeLimitExceededError),
     pb.ERROR_KIND_RUNTIME_ENV: _maker(x.RuntimeEnvSetupError),
     pb.ERROR_KIND_PLACEMENT_GROUP_REMOVED: _maker(x.TaskPlacementGroupRemoved),
 }

@@ -1,0 +1,30 @@
+package languages
+
+import (
+	"strings"
+	"testing"
+)
+
+// Each driver stops an endless stream of every kind of producer in every way that its language has, with and without backpressure. A producer creates
+// a file in its clean-up, which a killed process cannot do. Each driver also lets a function of every language exceed a time limit.
+func TestEachLanguageStopsEach(t *testing.T) { //nolint:tparallel // the drivers run one after another, as in TestEachLanguageCallsEach
+	t.Parallel()
+	const producers, languages = 14, 3
+	dir, env, python := setUp(t)
+	addTools(t, dir)
+	for _, caller := range []struct {
+		driver
+		ways int
+	}{
+		{driver{"go", []string{"./tools", "stop"}}, 5},
+		{driver{"python", []string{python, "stop.py"}}, 4},
+		{driver{"typescript", []string{"node", "stop.js"}}, 4},
+	} {
+		t.Run("from "+caller.name, func(t *testing.T) {
+			out := run(t, dir, env, caller.command...)
+			if got, want := strings.Count(out, " ok\n"), 2*producers*caller.ways+languages; got != want {
+				t.Errorf("%d of %d cases have passed:\n%s", got, want, out)
+			}
+		})
+	}
+}
