@@ -71,4 +71,5 @@ def test_random_plans_resume_after_kills_of_the_driver_its_node_and_the_cluster(
             assert ran.returncode in ([1] if victim == "node" else [-9] if number < 3 else [0, -9] if victim else [0]), ran.stderr
             assert "mobula.data.checkpoint." not in ran.stderr
             head, member = (None if each in killed else each for each in (head, member))
-    plan.check(repeated_max=plan.rows // 4)
+    # Each of four kills can lose a thirtieth of the rows in its commit, and as many in running tasks. Portions are rounded up.
+    plan.check(repeated_max=plan.rows * 3 // 10)

@@ -13,8 +13,8 @@ from mobula.data._engine.run import Run
 from mobula.data._engine.stage import UnorderedStage
 from mobula.data._resume.portions import Portion
 
-_PORTIONS_PER_WORKER = 40
-"""A crash loses one running portion for each worker, and at most as many that wait. So it repeats between 0 and 2/40 of all rows."""
+_LOST_SHARE = 1 / 30
+"""The part of all rows that is in progress, and that a crash can lose. A smaller share costs more tasks and files."""
 _FIRST_ROWS, _GROWTH = 8, 4
 """A function may turn a URL into a video. So if its output is stored, portions start small, and grow while their output fits a block."""
 
@@ -60,8 +60,9 @@ class Pipeline:
 
     def portion_rows(self, like: Part) -> int:
         """Returns the length of the next portion, whose rows are about as large as those of a part."""
-        workers = sum(operator.stage.workers.size_max for operator in self._operators)
-        limits = [math.ceil(self._rows / (_PORTIONS_PER_WORKER * workers)), like.rows * self._run.block_bytes // max(1, like.nbytes)]
+        first, *later = (operator.stage.workers.size_max for operator in self._operators)
+        in_progress = first + 2 * sum(later)  # Each worker runs a portion, and in later stages another portion waits for it.
+        limits = [math.ceil(self._rows * _LOST_SHARE / in_progress), like.rows * self._run.block_bytes // max(1, like.nbytes)]
         limits += [operator.input_rows_max for operator in self._operators[:-1]]
         return max(1, min(limits) // self._batch_rows) * self._batch_rows
 
