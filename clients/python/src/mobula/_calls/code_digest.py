@@ -34,7 +34,7 @@ def digests_of(cls: type) -> str:
 
 def differ(ours: str, theirs: str) -> bool:
     """Reports whether any method that both have used has given different digests."""
-    by_method = dict(entry.partition(":")[::2] for entry in theirs.split())
+    by_method = {method: digest for method, _, digest in (entry.partition(":") for entry in theirs.split())}
     return any(by_method.get(method, digest) != digest for method, _, digest in (entry.partition(":") for entry in ours.split()))
 
 
