@@ -115,16 +115,27 @@ func (ls *lister) Status(ctx context.Context) (*mobulav1.GetStatusResponse, erro
 	r.Workers = &mobulav1.WorkerCounts{
 		Starting: uint32(sched.Starting), Idle: uint32(sched.Idle), Busy: uint32(max(0, sched.Workers-sched.Starting-sched.Idle)),
 	}
-	r.Tasks = &mobulav1.TaskCounts{Running: uint64(ls.running.count())}
+	r.Tasks = &mobulav1.TaskCounts{Running: countBegun(ls.running)}
+	r.Tasks.Queued = uint64(ls.running.count()) - r.Tasks.Running
 	for _, c := range sched.Classes {
 		r.Tasks.Queued += uint64(c.Queued)
 	}
 	if known := r.Tasks.GetQueued() + r.Tasks.GetRunning(); unfinished > known {
 		r.Tasks.Waiting = unfinished - known
 	}
-	r.Node.Busy = new(unfinished > 0 || r.Tasks.GetRunning() > 0 || r.Workers.GetBusy() > 0)
+	r.Node.Busy = new(unfinished > 0 || ls.running.count() > 0 || r.Workers.GetBusy() > 0)
 	r.Node.Drivers, r.Node.Attempts = uint32(countDrivers(ls.loop)), ls.activity.returnedCount()
 	return r, nil
+}
+
+// countBegun returns how many of the tasks in workers do not wait for their turn.
+func countBegun(running *runningTasks) (count uint64) {
+	for _, slot := range running.slots() {
+		if t := slot.task; t != nil && (t.worker() == nil || hasTurn(t)) {
+			count++
+		}
+	}
+	return count
 }
 
 // NodeInfo implements stateapi.Source.

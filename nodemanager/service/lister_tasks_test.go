@@ -76,4 +76,15 @@ func TestACallWaitsOnlyForItsOwnConcurrencyGroup(t *testing.T) {
 	plain, io := d.template(aMethod), d.template(aMethod, options(func(o *mobulav1.Options) { o.ConcurrencyGroup = "io" }))
 	first, second, third := d.submit(plain, on(actor)), d.submit(plain, on(actor)), d.submit(io, on(actor))
 	w.awaitStates([]call{first, third}, []call{second})
+	wait.UntilMet(t, func() string {
+		status, err := w.state().GetStatus(t.Context(), new(mobulav1.GetStatusRequest))
+		if counts := status.GetTasks(); counts.GetRunning() != 2 || counts.GetQueued() != 1 {
+			return fmt.Sprintf("the status has %v, %v", counts, err)
+		}
+		return ""
+	})
+	listed, err := w.state().ListActors(t.Context(), new(mobulav1.ListActorsRequest))
+	if rows := listed.GetActors(); len(rows) != 1 || rows[0].GetRunningCalls() != 2 || rows[0].GetWaitingCalls() != 1 {
+		t.Errorf("the actors are %v, %v", rows, err)
+	}
 }

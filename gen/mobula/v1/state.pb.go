@@ -1273,9 +1273,9 @@ type TaskCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Tasks that wait for arguments, and calls that wait for their actor.
 	Waiting uint64 `protobuf:"varint,1,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Tasks that wait for resources or a worker.
+	// Tasks that wait for resources, a worker, or their turn in a worker.
 	Queued uint64 `protobuf:"varint,2,opt,name=queued,proto3" json:"queued,omitempty"`
-	// Tasks that have been sent to a worker.
+	// Tasks that a worker has begun.
 	Running       uint64 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2384,9 +2384,9 @@ type ActorInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its record; `spec` is not set.
 	Record *ActorRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
-	// Calls that wait at the node, for an actor of this node.
+	// Calls that wait at the node or in the worker, for an actor of this node.
 	WaitingCalls uint64 `protobuf:"varint,2,opt,name=waiting_calls,json=waitingCalls,proto3" json:"waiting_calls,omitempty"`
-	// Calls that its worker has.
+	// Calls that its worker has begun.
 	RunningCalls uint64 `protobuf:"varint,3,opt,name=running_calls,json=runningCalls,proto3" json:"running_calls,omitempty"`
 	// Where it was created, "file:line"; empty when that is not known.
 	CallSite string `protobuf:"bytes,4,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`

@@ -48,7 +48,7 @@ let allowRestart = $state(false);
       {#if record.workerId}<Fact label="Worker"><Id kind="worker" id={record.workerId} label={record.pid && `pid ${record.pid}`} /></Fact>{/if}
       {#if record.node?.nodeId}<Fact label="Node"><Id kind="node" id={record.node.nodeId} /></Fact>{/if}
       {#if actor.placementGroupId}<Fact label="Placement group"><Id kind="group" id={actor.placementGroupId} /></Fact>{/if}
-      <Fact label="Calls" text="{count(actor.runningCalls)} in its worker, {count(actor.waitingCalls)} waiting" />
+      <Fact label="Calls" text="{count(actor.runningCalls)} running, {count(actor.waitingCalls)} waiting" />
       <Fact label="Restarts" text="{count(record.restarts)} of {record.maxRestarts === -1 ? 'any number' : count(record.maxRestarts)}" />
       <Fact label="Created" text={time(record.createdUnixNs)} />
       <Fact label="Died" text={time(record.endedUnixNs)} />

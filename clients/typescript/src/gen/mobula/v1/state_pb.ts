@@ -366,14 +366,14 @@ export type TaskCounts = Message<"mobula.v1.TaskCounts"> & {
   waiting: bigint;
 
   /**
-   * Tasks that wait for resources or a worker.
+   * Tasks that wait for resources, a worker, or their turn in a worker.
    *
    * @generated from field: uint64 queued = 2;
    */
   queued: bigint;
 
   /**
-   * Tasks that have been sent to a worker.
+   * Tasks that a worker has begun.
    *
    * @generated from field: uint64 running = 3;
    */
@@ -1055,14 +1055,14 @@ export type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   record?: ActorRecord | undefined;
 
   /**
-   * Calls that wait at the node, for an actor of this node.
+   * Calls that wait at the node or in the worker, for an actor of this node.
    *
    * @generated from field: uint64 waiting_calls = 2;
    */
   waitingCalls: bigint;
 
   /**
-   * Calls that its worker has.
+   * Calls that its worker has begun.
    *
    * @generated from field: uint64 running_calls = 3;
    */

@@ -642,14 +642,14 @@ export declare type TaskCounts = Message<"mobula.v1.TaskCounts"> & {
   waiting: bigint;
 
   /**
-   * Tasks that wait for resources or a worker.
+   * Tasks that wait for resources, a worker, or their turn in a worker.
    *
    * @generated from field: uint64 queued = 2;
    */
   queued: bigint;
 
   /**
-   * Tasks that have been sent to a worker.
+   * Tasks that a worker has begun.
    *
    * @generated from field: uint64 running = 3;
    */
@@ -670,14 +670,14 @@ export declare type TaskCountsJson = {
   waiting?: string;
 
   /**
-   * Tasks that wait for resources or a worker.
+   * Tasks that wait for resources, a worker, or their turn in a worker.
    *
    * @generated from field: uint64 queued = 2;
    */
   queued?: string;
 
   /**
-   * Tasks that have been sent to a worker.
+   * Tasks that a worker has begun.
    *
    * @generated from field: uint64 running = 3;
    */
@@ -1924,14 +1924,14 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   record?: ActorRecord | undefined;
 
   /**
-   * Calls that wait at the node, for an actor of this node.
+   * Calls that wait at the node or in the worker, for an actor of this node.
    *
    * @generated from field: uint64 waiting_calls = 2;
    */
   waitingCalls: bigint;
 
   /**
-   * Calls that its worker has.
+   * Calls that its worker has begun.
    *
    * @generated from field: uint64 running_calls = 3;
    */
@@ -1987,14 +1987,14 @@ export declare type ActorInfoJson = {
   record?: ActorRecordJson;
 
   /**
-   * Calls that wait at the node, for an actor of this node.
+   * Calls that wait at the node or in the worker, for an actor of this node.
    *
    * @generated from field: uint64 waiting_calls = 2;
    */
   waitingCalls?: string;
 
   /**
-   * Calls that its worker has.
+   * Calls that its worker has begun.
    *
    * @generated from field: uint64 running_calls = 3;
    */
