@@ -10,11 +10,17 @@ func (ab *actorTable) isDurable(a *actor) bool {
 	return keepsDetached(ab.shared) && a.detached() && a.Movable()
 }
 
-// fenceDurable kills an actor whose constructor returned after the control plane had marked the actor dead together with its owner. Another
-// node may have restarted the actor.
-func (ab *actorTable) fenceDurable(a *actor, r *mobulav1.CommandResult) {
+// fenceDetached kills an actor whose constructor returned after the control plane had marked the actor dead together with its owner. Another
+// node may have restarted the actor. Otherwise no lookup finds it, and it would keep its resources for ever.
+func (ab *actorTable) fenceDetached(a *actor, r *mobulav1.CommandResult) {
 	code, l := r.GetCode(), a.creation.from.link
-	if l != nil && l.session == nil && a.State() != lifecycle.Dead && (code == mobulav1.ResultCode_RESULT_CODE_ENDED || code == mobulav1.ResultCode_RESULT_CODE_STALE) {
+	if l == nil || a.State() == lifecycle.Dead {
+		return
+	}
+	ended := code == mobulav1.ResultCode_RESULT_CODE_ENDED || code == mobulav1.ResultCode_RESULT_CODE_STALE
+	// A named actor is recorded before it is forwarded, so its record can be missing only long after its death.
+	forgotten := code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && a.tmpl.options.GetName() != ""
+	if l.session == nil && (ended || forgotten) || ended && a.job.transient() { // A dead owner's link may close a moment later.
 		a.deathRecordedByPeer = true
 		ab.end(a, a.Identity().OwnerDied(), true)
 	}
@@ -92,14 +98,12 @@ func (ab *actorTable) recordAlive(a *actor) {
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
 		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
 	}}}
-	switch {
-	case ab.isDurable(a):
-		ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDurable(a, r) })
-	case a.detached():
-		ab.recorder.Record(c, nil) // Without this record, the actor would be marked dead together with its owner's node.
-	default:
+	if !keepsDetached(ab.shared) || !a.detached() {
 		ab.note(a, c)
+		return
 	}
+	// Without this record, the actor would be marked dead together with its owner's node.
+	ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDetached(a, r) })
 }
 
 // recordDeath records the end of an actor's incarnation. final says that no restart follows.

@@ -87,6 +87,35 @@ def test_a_new_owner_keeps_the_order_and_the_end_of_a_long_log_and_can_stop(grou
     assert (tmp_path / "order").read_text() == "dbca"
 
 
+# This actor has the options of a supervisor, but the test decides when its constructor returns.
+LATE = """
+import os, sys, time, mobula
+
+@mobula.remote(resources={"far": 1})
+class Late:
+    def __init__(self, path):
+        print("constructing", flush=True)
+        while not os.path.exists(path):
+            time.sleep(0.05)
+
+Late.options(name="late", lifetime="detached").remote(sys.argv[1])
+time.sleep(1000)
+"""
+
+
+@slow
+def test_a_detached_actor_that_starts_after_the_death_of_its_owner_keeps_no_resources(group: Nodes, tmp_path: Path) -> None:
+    head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "far=1")
+    owner, client = group.start("owner", *head.join_arguments()), client_of(head)
+    (tmp_path / "main.py").write_text(LATE)
+    creator = client_of(owner).submit_job(entrypoint=f"python {tmp_path}/main.py {tmp_path}/go")
+    await_log(head, creator, "constructing")
+    owner.kill()
+    finish(client, creator)
+    (tmp_path / "go").touch()
+    assert output_of(client, "echo free", **FAR) == "free\n"
+
+
 @slow
 def test_a_draining_owner_passes_on_its_waiting_submissions(group: Nodes, head: Node) -> None:
     owner = group.start("owner", *head.join_arguments())
@@ -159,6 +188,18 @@ def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(
         restored = group.start(name, "up", "--listen", "127.0.0.1")
         assert finish(client_of(restored), submission).status == status
         assert restored.call("GET", "/api/jobs/", token=token)[0] == 403
+
+
+@slow
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
+def test_a_single_node_continues_its_submissions_after_a_restart(group: Nodes, how: signal.Signals) -> None:
+    node = group.start("node", "up", "--resource", "far=1")
+    running = client_of(node).submit_job(entrypoint="echo ran; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000", max_retries=1, **FAR)
+    waiting = client_of(node).submit_job(entrypoint="true", **FAR)
+    first_line(client_of(node), running)
+    node.stop(how)
+    node.start()
+    assert [(d.driver_exit_code, d.attempt) for d in (finish(client_of(node), s) for s in (running, waiting))] == [(0, 2), (0, 1)]
 
 
 # The first attempt stays in step 3, once its earlier checkpoints are stored.
