@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class Worker(Protocol):
     actor_id: bytes
     actor_name: str
     actor_repr: str
+    on_cancel: Callable[[], None] | None
     actor_template: task_pb2.Template | None
     incarnation: int
     is_async: bool
