@@ -103,14 +103,14 @@ portable-test: $(addprefix portable-test-,python-1 python-2 libraries go typescr
 
 PORTABLE_BINARY = "$(CURDIR)/bin/portable/mobula"
 WITHOUT_LINUX = MOBULA_BINARY=$(PORTABLE_BINARY) "$(CURDIR)/tests/portable/without_linux.py"
-portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH=tests/portable $(WITHOUT_LINUX)) -p on_portable $(PARALLEL)
+portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH="tests/portable$(2)" $(WITHOUT_LINUX)) -p on_portable $(PARALLEL)
 
 portable-test-python-%: python typescript portable-build ## Run half of the Python tests in that way. % is 1 or 2. not_portable.py lists the tests that are left out.
 	@$(call portable-pytest,.venv) $(SHORT_CORE) --half $*
 
 .PHONY: portable-test-libraries
 portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.
-	@$(call portable-pytest,.venv-libraries) $(addprefix tests/libraries/,data/test_data_running.py serve/test_serve_http.py \
+	@$(call portable-pytest,.venv-libraries,:$(CURDIR)/clients/python/tests/portable/site) $(addprefix tests/libraries/,data/test_data_running.py serve/test_serve_http.py \
 	  $(foreach library,rl train tune,$(library)/test_$(library)_acceptance.py))
 
 .PHONY: portable-test-go
