@@ -127,6 +127,7 @@ func (ad *adopter) onAdopt(s *session, q *mobulav1.Query) error {
 	case len(all) >= adoptionsMax || x != nil && len(x.queries) >= adoptionsMax:
 		ad.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, &mobulav1.Reply{Id: q.GetId(), Error: &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL, Message: fmt.Sprintf("%d objects are being adopted", adoptionsMax),
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}})
 		return nil
 	case x != nil:
@@ -209,6 +210,9 @@ func (ad *adopter) sessionGone(s *session) {
 		return
 	}
 	for oid, x := range s.reconnection.adoptions {
-		ad.finish(s, oid, x, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: "the driver has exited"})
+		ad.finish(s, oid, x, &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: "the driver has exited",
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		})
 	}
 }

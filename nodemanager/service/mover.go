@@ -168,7 +168,10 @@ func (mv *driverMover) onAdopt(s *session, question []byte, r *mobulav1.Reply) {
 	unrecorded := a != nil && a.detached() && a.handle.Value() == nil // It may also still become an alias.
 	switch {
 	case !driver.reconnection.move.left, lend && unrecorded, !lend && mv.hasEarlierCalls(driver, a):
-		r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: "earlier work of the driver comes first"}
+		r.Error = &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: "earlier work of the driver comes first",
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		}
 	case lend && o != nil && o.HeldBy(driver.id) > 0 && !mv.isDetached(o):
 		mv.dir.Hold(o, s.id)
 		o.SharedAcrossJobs, r.ObjectIds = true, oid[:]

@@ -26,7 +26,10 @@ func blockCopy(store *objectstore.Store, s *session, q *mobulav1.Query, r *mobul
 	return func(context.Context) error {
 		var err error
 		if r.BlockData, err = copyBlock(f, b, data); err != nil {
-			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: fmt.Sprintf("segment %d: %v", b.GetSegment(), err)}
+			r.Error = &mobulav1.ErrorValue{
+				Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: fmt.Sprintf("segment %d: %v", b.GetSegment(), err),
+				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			}
 		}
 		return nil
 	}
