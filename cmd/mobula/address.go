@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
 	"github.com/mobula-dev/mobula/internal/registry"
 )
 
@@ -109,6 +110,9 @@ func (t *target) resolve(ctx context.Context) (string, error) {
 	address := cmp.Or(t.address, os.Getenv(addressVariable))
 	if address == "" {
 		return t.implicit(ctx)
+	}
+	if err := httpport.RefuseList(address); err != nil {
+		return "", err
 	}
 	if !registry.NeedsLookup(address) {
 		return address, nil

@@ -26,6 +26,9 @@ func Find(ctx context.Context, address string, variables ...string) (_ httproute
 		address = cmp.Or(address, os.Getenv(name))
 	}
 	address = cmp.Or(address, registry.Auto)
+	if err := RefuseList(address); err != nil {
+		return httproute.Access{}, "", err
+	}
 	switch {
 	case strings.HasPrefix(address, "http://"), strings.HasPrefix(address, "https://"):
 		token, err := raytoken.ForClient()

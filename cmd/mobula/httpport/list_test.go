@@ -1,0 +1,22 @@
+package httpport
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestAListOfAddressesIsRefusedButADirectoryMayHaveAComma(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "a,b")
+	if _, _, err := Find(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "list of addresses") {
+		t.Errorf("a list: %v", err)
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := RefuseList("unix:" + dir); err != nil {
+		t.Errorf("a directory: %v", err)
+	}
+}
