@@ -70,7 +70,7 @@ OPERATORS = {
     "condition": (lambda ds: ds.filter(col("g") != "b"), "FROM ({}) WHERE g <> 'b'"),
     "expression": (lambda ds: ds.with_column("x", col("x") + 2), "SELECT id, g, x + 2 AS x FROM ({})"),
     "batches": (lambda ds: ds.map_batches(lambda batch: {**batch, "x": batch["x"] * 2}, batch_size=3), "SELECT id, g, x * 2 AS x FROM ({})"),
-    "actors": (lambda ds: ds.map_batches(Shift, concurrency=1), "SELECT id, g, x + 5 AS x FROM ({})"),
+    "actors": (lambda ds: ds.map_batches(Shift, batch_size=1, concurrency=1), "SELECT id, g, x + 5 AS x FROM ({})"),
     "repeated ids": (lambda ds: ds.flat_map(lambda row: [row] * int(row["x"] % 3)), "SELECT id, g, x FROM ({}), range(3) r(n) WHERE n < x % 3"),
     "changed ids": (lambda ds: ds.map(lambda row: {**row, "id": row["g"]}, num_cpus=0.5), "SELECT g AS id, g, x FROM ({})"),
     "mixed types": (

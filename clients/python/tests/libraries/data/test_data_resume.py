@@ -3,7 +3,11 @@
 import os
 import shutil
 import signal
+import subprocess
+import sys
 import time
+import types
+from fractions import Fraction
 from pathlib import Path
 
 import numpy as np
@@ -11,6 +15,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from pyarrow import fs
+from support.nodes import environment, nodes
 from support.s3 import SECRET, USER, s3_server
 
 import mobula
@@ -149,6 +154,79 @@ def test_a_retried_submission_repeats_none_of_its_writes(job, monkeypatch):
     shutil.rmtree(job.out)
     with pytest.raises(CheckpointCorruptError, match="is missing"):
         attempt("b", 2, [1])
+
+
+IN_TASKS = """
+import sys, mobula
+from mobula import data
+
+@mobula.remote(num_cpus=0)
+def write(folder):
+    data.DataContext.get_current().checkpoint_config = data.checkpoint.CheckpointConfig("id", folder + "/checkpoint")
+    data.range(2).write_parquet(folder + "/out")
+
+for _ in range(2):
+    print(mobula.get(write.remote(sys.argv[1])))
+"""
+
+
+def test_a_write_in_a_task_is_not_repeated_and_a_second_one_is_refused(job, binary):
+    with nodes(binary) as group:
+        head = group.start("head", "up")
+        for attempt in "12":
+            env = environment(MOBULA_ADDRESS=str(head.directory), MOBULA_SUBMISSION_UID="uid", MOBULA_SUBMISSION_ATTEMPT=attempt)
+            ran = subprocess.run([sys.executable, "-c", IN_TASKS, job.folder], env=env, capture_output=True, text=True, timeout=120)
+            assert "None" in ran.stdout and "has already written" in ran.stderr, ran.stderr
+            assert job.column() == [0, 1]
+
+
+@pytest.mark.parametrize("is_new_process", [False, True])
+def test_an_append_never_takes_the_checkpoint_of_a_later_one(job, monkeypatch, is_new_process):
+    job.run(source=data.range(2))
+    job.interrupt()
+    with monkeypatch.context() as patch:
+        if is_new_process:
+            patch.setattr("mobula.data._resume.write._earlier_writes", {})
+        with pytest.raises(CheckpointMismatchError, match="belongs to write 2"):
+            job.run(source=data.range(2), checkpoint_version=1)
+    job.run()
+    assert job.column() == [0, 1, *range(ROWS)]
+
+
+def test_a_retried_submission_skips_a_write_that_it_has_overwritten(job, monkeypatch):
+    monkeypatch.setenv("MOBULA_SUBMISSION_UID", "uid")
+    for attempt in "12":
+        monkeypatch.setenv("MOBULA_SUBMISSION_ATTEMPT", attempt)
+        for size in 1, 2:
+            job.dataset(source=data.range(size)).write_parquet(job.out, mode="overwrite")
+    assert job.column() == [0, 1] and len(job.calls()) == 3
+
+
+def test_a_value_that_a_function_imports_is_compared(job, monkeypatch):
+    def scale(row):
+        if row["id"] < 0:
+            from scale_settings import FACTOR
+
+            return {"id": FACTOR}
+        return row
+
+    module = types.ModuleType("scale_settings")
+    module.__path__, module.FACTOR = [str(job.folder)], Fraction(1)
+    monkeypatch.setitem(sys.modules, module.__name__, module)
+    ds = job.dataset().map(scale)
+    job.interrupt(lambda: ds.write_parquet(job.out))
+    module.FACTOR = Fraction(2)
+    with pytest.raises(CheckpointMismatchError, match="FACTOR has changed"):
+        ds.write_parquet(job.out)
+    monkeypatch.delitem(sys.modules, module.__name__)
+    ds.write_parquet(job.out)
+
+
+def test_without_a_batch_size_each_block_is_one_batch(job):
+    job.add_input("b", range(10, 10 + ROWS))
+    ds = job.checkpointed(data.read_parquet(job.folder / "in", override_num_blocks=2))
+    ds.map_batches(lambda batch: {"id": [len(batch["id"])]}, batch_size=None).write_parquet(job.out)
+    assert job.column() == [ROWS, ROWS]
 
 
 def test_a_change_is_an_error_that_names_it(job):

@@ -9,6 +9,7 @@ import sys
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+import pydantic
 import pytest
 from support.nodes import environment
 
@@ -120,12 +121,22 @@ def values_with(x):
     class Cached:
         value = functools.cached_property(lambda self: x)
 
+    class Default(pydantic.BaseModel):
+        value: int | None = x
+
+    class Limited(pydantic.BaseModel):
+        value: list[str] = pydantic.Field(max_length=x)
+
+    class Private(pydantic.BaseModel):
+        _value: int = x
+
     slots, cycle = Slots(), [x]
     slots.value = x
     cycle.append(cycle)
     return [
         *(array, array[::2], array.astype(object), array.astype("M8[s]"), array.view([("a", "f8")]), np.ma.masked_equal(array, 5), np.float32(x)),
         *(pd.DataFrame({"a": array}), pa.array(array), pa.table({"a": array}), pa.scalar(x), col("a").is_in(array.tolist()), mobula.put(array)),
+        *(Default, Limited, Private),
         *(slots, cycle, Constant, Constant(), type("Derived", (Static,), {}), Cached, collections.deque([x]), collections.Counter(a=x)),
         *(lambda: x, lambda y=x: y, lambda *, y=x: y, functools.partial(max, x), functools.cache(lambda: x), {x: 1}.get, np.vectorize(lambda: x)),
         *(eval(f"lambda: {x}"), eval("lambda: [y for _ in 'a']", {"y": x}), {frozenset([x])}, bytes([x]), np.random.default_rng(x), 10**5000 + x),

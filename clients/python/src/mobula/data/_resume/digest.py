@@ -5,8 +5,10 @@ A pickle does not have that property: it contains paths, random ids of classes, 
 
 from __future__ import annotations
 
+import contextlib
 import dis
 import hashlib
+import importlib.util
 import marshal
 import os
 import pathlib
@@ -25,7 +27,10 @@ from mobula.data._engine.functions import Function
 from mobula.data._lazy import is_instance, np, pa
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str})
-_PACKAGES_OF_VALUES = ("argparse", "builtins", "collections", "datetime", "decimal", "functools", "pandas", "pathlib", "pyarrow", "re", "types")
+_PACKAGES_OF_VALUES = (
+    "argparse", "array", "builtins", "collections", "datetime", "decimal", "fractions", "functools", "ipaddress", "operator", "pandas", "pathlib",
+    "pyarrow", "re", "string", "types", "zoneinfo",
+)  # fmt: skip
 _MARSHAL_VERSION = 2
 """Later versions depend on reference counts, and on whether a string is interned."""
 
@@ -75,10 +80,12 @@ class Hasher:
 
     Attributes:
         details: the digests of the program's functions and variables that were reached, by their descriptions.
+        imported: the values that those functions import in their bodies. No digest includes them, because their modules may not be loaded.
     """
 
     def __init__(self, directories: Sequence[str]) -> None:
         self.details: dict[str, str] = {}
+        self.imported: dict[str, object] = {}
         alternatives = "|".join(map(re.escape, sorted(directories, key=len, reverse=True))) or "(?!)"
         self._directories = re.compile(rf"(?<![\w.-])(?:{alternatives})(?![\w.-])")
         self._known: dict[int, tuple[object, bytes]] = {}  # It keeps each value, so that its id is not reused.
@@ -87,6 +94,15 @@ class Hasher:
     def digest(self, value: object) -> str:
         """Returns the digest of a value."""
         return self._of(value).hex()[:32]
+
+    def digest_imported(self) -> dict[str, str]:
+        """Returns the digests of ``imported``, and of what those values import. It is called last."""
+        digests: dict[str, str] = {}
+        while names := sorted(self.imported.keys() - digests.keys()):
+            for name in names:
+                self._known.clear()  # The digest of a cycle depends on where it was entered.
+                digests[name] = self.digest(self.imported[name])
+        return digests
 
     def _of(self, value: Any) -> bytes:
         kind = type(value)
@@ -159,7 +175,9 @@ class Hasher:
                 if instruction.opname in ("LOAD_GLOBAL", "LOAD_NAME") and (variable := instruction.argval) in function.__globals__:
                     value = function.__globals__[variable]
                     variables[variable] = _module_variable(value) if is_imported else value
-        variables |= _attributes_of_modules(variables, sorted({attribute for each in _codes(code) for attribute in each.co_names}))
+        attributes = sorted({attribute for each in _codes(code) for attribute in each.co_names})
+        variables |= _attributes_of_modules(variables, attributes)
+        self.imported |= _attributes_of_modules(_imported_modules(function), attributes)
         self.details[f"the code of {name}"] = self.digest(code)
         self.details.update({f"the variable {variable} of {name}": self.digest(value) for variable, value in variables.items()})
         return code, variables, defaults, vars(function)
@@ -172,7 +190,29 @@ class Hasher:
             # Python and packages keep caches, addresses and line numbers in special attributes.
             if not name.startswith(("__", "_abc_")) or ((callable(value) or isinstance(value, classmethod)) and not name.startswith("__annotate")):
                 members[name] = _module_variable(value) if _is_importable(cls) else value
+        for name, settings in _pydantic_fields(cls).items():
+            members[f"field {name}"] = list(map(_module_variable, settings)) if _is_importable(cls) else settings
         return cls.__qualname__, cls.__bases__, members
+
+
+def _pydantic_fields(cls: type) -> dict[str, list[object]]:
+    """Returns the settings of each field of a Pydantic model, which are not ordinary attributes of its class."""
+    fields = {name: field for key in ("__pydantic_fields__", "__private_attributes__") for name, field in vars(cls).get(key, {}).items()}
+    settings = "default", "default_factory", "annotation", "metadata", "validation_alias", "serialization_alias", "exclude", "description"
+    return {name: [getattr(field, setting, None) for setting in settings] for name, field in fields.items()}
+
+
+def _imported_modules(function: types.FunctionType) -> dict[str, object]:
+    """Returns the loaded modules that a function imports in its body. Loading the others could run code that only a worker can run."""
+    modules: dict[str, object] = {}
+    for code in _codes(function.__code__):
+        instructions = [each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"]
+        for level, instruction in zip(instructions, instructions[2:], strict=False):
+            if instruction.opname == "IMPORT_NAME":
+                with contextlib.suppress(ImportError, KeyError):
+                    name = importlib.util.resolve_name("." * level.argval + instruction.argval, function.__globals__.get("__package__"))
+                    modules[name] = sys.modules[name]
+    return modules
 
 
 def _contents(cell: types.CellType) -> list[object]:

@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -47,6 +47,7 @@ class Fingerprint:
         arguments: the digests of the command's arguments and of the packages in its runtime environment.
         sources: the digests of the program's files.
         packages: the version of each installed package.
+        imported: the digests of the values that functions import in their bodies, if the driver has loaded their modules.
     """
 
     destination: str
@@ -57,6 +58,7 @@ class Fingerprint:
     arguments: dict[str, str]
     sources: dict[str, str]
     packages: dict[str, str]
+    imported: dict[str, str] = field(default_factory=dict)
 
     @classmethod
     def of(cls, destination: str, fixed: dict[str, str], reader: Definition, steps: Sequence[Step], writer: object) -> Fingerprint:
@@ -70,6 +72,7 @@ class Fingerprint:
             plan = {f"operator {number} ({step.name.partition('(')[0]})": hasher.digest(step.apply) for number, step in named}
             plan["the writer"] = hasher.digest(writer)
             inputs = _inputs(reader, hasher)
+            imported = hasher.digest_imported()
         except RecursionError:
             raise InvalidCheckpointingOperators(
                 "a function captures a value that is nested too deeply for a checkpoint: create the value in the constructor of a class"
@@ -79,7 +82,7 @@ class Fingerprint:
         arguments = {f"argument {number} of the command": hasher.digest(text) for number, text in enumerate(sys.argv[1:] if is_command else (), 1)}
         environment = mobula.get_runtime_context().runtime_env
         arguments |= {f"{name} in the runtime_env": hasher.digest(environment[name]) for name in ("pip", "uv", "conda") if environment.get(name)}
-        return cls(destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages())
+        return cls(destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages(), imported)
 
     def fixed_changes(self, earlier: Fingerprint) -> list[str]:
         """Describes the differences that can never be accepted."""
@@ -92,6 +95,7 @@ class Fingerprint:
     def program_changes(self, earlier: Fingerprint) -> list[str]:
         """Describes the differences of the program. A file or a package that only one run has cannot matter unless other code differs too."""
         changes = [f"the source file {name} has changed" for name in _differing(earlier.sources, self.sources)]
+        changes += [f"the imported value {name} has changed" for name in _differing(earlier.imported, self.imported)]
         changes += _changes(earlier.arguments, self.arguments)
         for name in _differing(earlier.packages, self.packages):
             changes.append(f"the package {name} has changed from {earlier.packages[name]} to {self.packages[name]}")

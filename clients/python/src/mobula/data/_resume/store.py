@@ -8,6 +8,7 @@ Each destination has a folder ``write-HASH`` below the checkpoint's path, with t
 - ``owner``: a random token of the run that has opened the checkpoint last.
 
 A folder ``submission-HASH`` has one marker for each write that a submission has completed to one destination.
+It also has a claim for each attempt in which a worker has completed or skipped the write.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from mobula._session.process import process
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.unify import BlockSchema
 from mobula.data._lazy import pa
@@ -53,6 +55,7 @@ class Manifest:
         rows: the number of input rows.
         final_names: from the phase PUBLISHING on, the final name of each file.
         sizes: from the phase PUBLISHING on, the bytes of each file.
+        position: like ``number``, but it counts only the writes to this destination.
     """
 
     write_id: str
@@ -63,6 +66,11 @@ class Manifest:
     phase: Phase = Phase.WRITING
     final_names: dict[str, str] = field(default_factory=dict)
     sizes: dict[str, int] = field(default_factory=dict)
+    position: int = 0
+
+    def has_overwritten(self) -> bool:
+        """Reports whether this write may have deleted the files of earlier writes."""
+        return self.fingerprint.fixed["the output"].endswith('mode="overwrite"') and self.phase not in (Phase.WRITING, Phase.CONVERTING)
 
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> Manifest:
@@ -177,9 +185,12 @@ class CompletionMarker:
     """Tells a later attempt of a submission that a write is complete, even if its checkpoint is deleted. Other programs have no markers.
 
     A submission may append to one destination several times. So the markers are numbered, and each attempt uses each marker once, in order.
+    Tasks have no fixed order and may be retried, so a worker may only make the first write to a destination.
 
     Attributes:
         completed: the manifest of this write, if an earlier attempt has completed it.
+        later: the manifests of the writes that earlier attempts have completed after it.
+        position: how many markers this attempt has used, or None outside a submission.
     """
 
     def __init__(self, root: Folder, destination: str) -> None:
@@ -187,18 +198,33 @@ class CompletionMarker:
         submission = os.environ.get("MOBULA_SUBMISSION_UID")
         self._folder = root.child(f"submission-{_hashed(submission, destination)}") if submission else None
         self._attempt = os.environ.get("MOBULA_SUBMISSION_ATTEMPT") or _THIS_PROCESS
-        self._number = 0
+        self._destination = destination
+        self.later: list[Manifest] = []
+        self.position: int | None = None
         if self._folder is None:
             return
-        for _ in range(sum(name.endswith(".marker") for name in self._folder.names())):
-            marker = self._folder.read(f"{self._number:08}.marker")[0]
-            if marker["attempt"] != self._attempt:
-                self.completed = Manifest.from_json(marker["manifest"])
-                return
-            self._number += 1
+        count = sum(name.endswith(".marker") for name in self._folder.names())
+        markers = [self._folder.read(f"{number:08}.marker")[0] for number in range(count)]
+        self.position = next((number for number, marker in enumerate(markers) if marker["attempt"] != self._attempt), count)
+        if self.position and process.worker is not None:
+            raise self._ambiguous()
+        if self.position < count:
+            self.completed, *self.later = (Manifest.from_json(marker["manifest"]) for marker in markers[self.position :])
 
     def save(self, manifest: Manifest) -> None:
         """Records that this attempt has completed or skipped the write."""
-        if self._folder is not None:
-            self._folder.create()
-            self._folder.write(f"{self._number:08}.marker", {"attempt": self._attempt, "manifest": asdict(manifest)})
+        if self._folder is None:
+            return
+        self._folder.create()
+        self._folder.write(f"{self.position:08}.marker", {"attempt": self._attempt, "manifest": asdict(manifest)})
+        if process.worker is not None:  # If two tasks use the marker at once, at least one of them sees both claims.
+            suffix = f".{_hashed(self._attempt)}.claim"
+            self._folder.write(os.urandom(8).hex() + suffix, None)
+            if sum(name.endswith(suffix) for name in self._folder.names()) > 1:
+                raise self._ambiguous()
+
+    def _ambiguous(self) -> CheckpointError:
+        return CheckpointError(
+            f"this submission has already written to {self._destination}, and a task or an actor cannot tell a retry of that write from a new one. "
+            "Give each write its own checkpoint_path, or write in the driver"
+        )

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from mobula._runtime_env.copies import warn_if_temporary
-from mobula._session.process import session
+from mobula._session.process import process, session
 from mobula.data._blocks import columns
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.plan import Map, Node, then
@@ -31,6 +31,7 @@ from mobula.data._resume.store import Checkpoint, CompletionMarker, Manifest, Ph
 from mobula.data.checkpoint import CheckpointMismatchError, InvalidCheckpointingConfig, InvalidCheckpointingOperators
 from mobula.data.context import DataContext
 from mobula.data.datasource import Datasink
+from mobula.exceptions import RayTaskError
 
 logger = logging.getLogger("mobula.data")
 
@@ -40,6 +41,12 @@ _START_AGAIN = "To start again, use a new checkpoint_path and an empty destinati
 
 _completed_writes: Counter[str] = Counter()
 """How many writes this process has completed with each checkpoint path."""
+_earlier_writes: dict[tuple[str, str], dict[str, tuple[int, int]]] = {}
+"""For each checkpoint path and destination, the `_summary` of each write that this process has completed, by its id."""
+
+
+def _summary(fingerprint: Fingerprint) -> tuple[int, int]:
+    return hash(frozenset(fingerprint.inputs.items())), hash(frozenset(fingerprint.plan.items()))
 
 
 def _cannot_resume(what: str) -> InvalidCheckpointingOperators:
@@ -92,25 +99,46 @@ class CheckpointedWrite:
         self._fingerprint = Fingerprint.of(destination, fixed, reader, steps, self._sink.definition())
         root = Folder(filesystem, path)
         self._checkpoint, self._marker = Checkpoint(root, destination), CompletionMarker(root, destination)
+        self._earlier = _earlier_writes.setdefault((self._path, destination), {}) if self._marker.position is None else {}
+        self._position = self._marker.position or len(self._earlier)
 
     def run(self) -> None:
         """Does what earlier runs have left to do."""
         stored, completed = self._checkpoint.manifest(), self._marker.completed
         if completed is not None:
             self._check_unchanged(completed)
-            self._skip(completed)
+            others = [*self._marker.later, *([stored] if stored is not None and stored.write_id != completed.write_id else [])]
+            if any(other.has_overwritten() for other in others):
+                logger.warning("the write to %s is skipped, because an earlier attempt has completed and overwritten it", self._sink.destination)
+            else:
+                self._skip(completed)
             if stored is not None and stored.write_id == completed.write_id:
                 self._checkpoint.take_over(stored)
                 self._finish(stored)
             else:
                 self._marker.save(completed)
         elif stored is not None:
+            self._check_position(stored)
             self._check_unchanged(stored)
             self._continue(stored, replace(stored, fingerprint=self._fingerprint, version=self._config.checkpoint_version))
         elif self._sink.may_begin():
             self._check_destination()
-            self._continue(None, Manifest(new_write_id(), self._fingerprint, self._config.checkpoint_version, _completed_writes[self._path]))
+            version, number = self._config.checkpoint_version, _completed_writes[self._path]
+            self._continue(None, Manifest(new_write_id(), self._fingerprint, version, number, position=self._position))
         _completed_writes[self._path] += 1
+
+    def _check_position(self, stored: Manifest) -> None:
+        """Raises an error if the checkpoint belongs to another write to this destination. No version accepts that."""
+        if stored.write_id in self._earlier:
+            return
+        position, now, saved = self._position, _summary(self._fingerprint), _summary(stored.fingerprint)
+        if position == stored.position and now != saved:  # The program may have started again within this process.
+            repeated = (at for at, earlier in enumerate(self._earlier.values()) if earlier == now or earlier[0] == now[0] != saved[0])
+            position = next(repeated, position)
+        if position != stored.position:
+            change = f"this is write {position + 1} to {self._sink.destination}, but the checkpoint belongs to write {stored.position + 1}"
+            advice = "To resume several writes to one destination, give each its own checkpoint_path and set delete_checkpoint_on_success=False"
+            raise self._mismatch([change], f"{_START_AGAIN}. {advice}")
 
     def _check_unchanged(self, stored: Manifest) -> None:
         now, earlier = self._fingerprint, stored.fingerprint
@@ -118,6 +146,9 @@ class CheckpointedWrite:
         (acceptable if stored.phase == Phase.WRITING else final).extend(now.input_changes(earlier))
         if final:
             raise self._mismatch(final, _START_AGAIN if stored.phase == Phase.WRITING else f"All its rows are written. {_START_AGAIN}")
+        if acceptable and (process.worker is not None or stored.write_id in self._earlier):
+            advice = "It may be another write, so no checkpoint_version accepts this. Give each write its own checkpoint_path"
+            raise self._mismatch(acceptable, f"{advice}. {_START_AGAIN}")
         if acceptable and stored.version == self._config.checkpoint_version:
             keep = f"To accept the change and keep the rows that are written, set a checkpoint_version other than {stored.version!r}"
             raise self._mismatch(acceptable, f"{keep}. {_START_AGAIN}")
@@ -128,7 +159,8 @@ class CheckpointedWrite:
         for other in self._checkpoint.all_manifests():
             earlier = other.fingerprint
             is_same = (other.number, earlier.plan, earlier.inputs) == (_completed_writes[self._path], now.plan, now.inputs)
-            if is_same and other.phase not in (Phase.COMPLETE, Phase.DELETING):
+            # The count of a worker depends on the tasks that it has happened to run.
+            if is_same and process.worker is None and other.phase not in (Phase.COMPLETE, Phase.DELETING):
                 raise self._mismatch([f"the destination has changed from {earlier.destination} to {now.destination}"], _START_AGAIN)
 
     def _mismatch(self, changes: Sequence[str], advice: str) -> CheckpointMismatchError:
@@ -140,10 +172,14 @@ class CheckpointedWrite:
         self._checkpoint.take_over(stored)
         self._sink.attach(manifest.write_id)
         written = KeySet([]) if manifest.phase == Phase.DELETING else self._checkpoint.load()
-        if manifest.phase == Phase.WRITING:
-            self._write_rows(stored, manifest, written)
-        if manifest.phase in (Phase.WRITING, Phase.CONVERTING):
-            self._convert(manifest)
+        try:
+            if manifest.phase == Phase.WRITING:
+                self._write_rows(stored, manifest, written)
+            if manifest.phase in (Phase.WRITING, Phase.CONVERTING):
+                self._convert(manifest)
+        except RayTaskError:
+            self._checkpoint.check_owner()  # A later run may have deleted the task's files.
+            raise
         if manifest.phase == Phase.PUBLISHING:
             self._sink.publish(manifest.final_names, manifest.sizes)
         else:
@@ -170,7 +206,10 @@ class CheckpointedWrite:
                 logger.warning("the write to %s resumes: %d of %d input rows are done", self._sink.destination, len(written), manifest.rows)
             pipeline = Pipeline(run, self._stages, manifest.rows, self._sink.min_rows_per_write or 1, self._checkpoint.choices)
             ranges = portions.unwritten(run, self._read, self._id_column, written, manifest.rows)
-            pipeline.run(portions.cut(ranges, pipeline.portion_rows, self._checkpoint.portions), self._commit)
+            if any(step.unit == "block" and not step.batch_rows for stage in self._stages for step in stage.steps):  # Each block is a batch.
+                pipeline.run((portions.Portion(first_row, [keys], [part]) for first_row, keys, part in ranges), self._commit)
+            else:
+                pipeline.run(portions.cut(ranges, pipeline.portion_rows, self._checkpoint.portions), self._commit)
         self._checkpoint.check_owner()
         self._sink.verify(self._committed_files())
 
@@ -199,3 +238,4 @@ class CheckpointedWrite:
         self._marker.save(manifest)
         if deletes:
             self._checkpoint.delete()
+        self._earlier[manifest.write_id] = _summary(self._fingerprint)
