@@ -330,7 +330,7 @@ func (l *Machine) interruptCalls(a *Actor, cause *mobulav1.ErrorValue) {
 		case neverSent && stopped != nil:
 			l.fail(t, stopped)
 			continue
-		case !neverSent && t.retries == 0:
+		case !neverSent && !t.mayRetry():
 			l.fail(t, a.Record.Identity().Restarting(cause))
 			continue
 		}

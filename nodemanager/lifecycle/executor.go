@@ -217,7 +217,7 @@ func (l *Machine) recoverStarted(t *Task, x *Executor, cause *mobulav1.ErrorValu
 	switch stopped := t.Stopped(); {
 	case stopped != nil:
 		l.fail(t, stopped)
-	case x.overrun != nil && t.Spec.RetryOverrun && t.retries != 0:
+	case x.overrun != nil && t.Spec.RetryOverrun && t.mayRetry():
 		l.retry(t, x.overrun)
 	case x.overrun != nil:
 		l.fail(t, x.overrun)
@@ -247,7 +247,7 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 		r.suspected, r.oomKills = is.Suspected, is.OOMKills
 	}
 	switch {
-	case !verdict.Retry:
+	case !verdict.Retry || t.streamStopped():
 		l.fail(t, t.crashError(cause, c.Alone))
 	case verdict.Pause > 0:
 		l.nextAttempt(t, cause)

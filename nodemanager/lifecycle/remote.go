@@ -84,7 +84,7 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 			l.actorNodeLost(x, t.actor, cause)
 		case t.Stopped() != nil:
 			l.fail(t, t.Stopped())
-		case t.retries == 0:
+		case !t.mayRetry():
 			l.fail(t, t.crashError(cause, true))
 		default:
 			if t.retries > 0 {

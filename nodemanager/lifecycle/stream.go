@@ -3,6 +3,9 @@ package lifecycle
 import (
 	"errors"
 	"fmt"
+	"math"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
 // Stream is the state of a task that yields its results one item at a time. Items of earlier attempts stay valid when the task is
@@ -21,7 +24,39 @@ type Stream struct {
 	yielded uint32 // number of items that exist
 	next    uint32 // index of the item that the current attempt yields next
 	read    uint64 // number of items that the reader reports as read
+	awaited bool   // the reader has asked for the end of the stream, whether or not it reads the items
 }
+
+// ReaderState says whether the session that reads a stream has ended, and how.
+type ReaderState uint8
+
+const (
+	// ReaderConnected means that the session is open.
+	ReaderConnected ReaderState = iota
+	// ReaderUnreachable means that the session was a link. Other nodes may still need the stream, so it continues.
+	ReaderUnreachable
+	// ReaderExited means that a client has closed its session. The streams that it had begun to read stop.
+	ReaderExited
+	// ReaderDied means that a client has disconnected without a goodbye. The streams that it still held stop.
+	ReaderDied
+)
+
+// loseReader stops or abandons a stream. A stream that its reader has left to run to its end is never stopped.
+func (s *Stream) loseReader(state ReaderState) {
+	switch {
+	case state == ReaderConnected || s.Abandoned():
+	case !s.awaited && (state == ReaderDied || state == ReaderExited && s.read > 0):
+		s.read = ReadStopped
+	default:
+		s.read = ReadAbandoned
+	}
+}
+
+// streamStopped reports whether the task is a stream that was asked to finish.
+func (t *Task) streamStopped() bool { return t.Stream() != nil && t.Stream().read == ReadStopped }
+
+// mayRetry reports whether a failed attempt may be followed by another.
+func (t *Task) mayRetry() bool { return t.retries != 0 && !t.streamStopped() }
 
 const (
 	// ReadAbandoned is the read count of a reader that will read no more. Neither credit nor backpressure limits its stream, and further
@@ -70,12 +105,11 @@ func (s *Stream) ReadCount() uint64 { return s.read }
 // HasYielded reports whether a streaming task is running and its current attempt has yielded the item with the given index.
 func (t *Task) HasYielded(index uint32) bool { return t.executor != nil && index < t.Stream().next }
 
-// StreamSent records that a streaming task has been sent to its executor. read is false if the reader is gone.
-func (l *Machine) StreamSent(t *Task, read bool) {
+// StreamSent records that a streaming task has been sent to its executor.
+func (l *Machine) StreamSent(t *Task, state ReaderState) {
 	s := t.Stream()
-	if s.next = 1; !read {
-		s.read = max(s.read, ReadAbandoned)
-	}
+	s.next = 1
+	s.loseReader(state)
 	t.executor.streams = append(t.executor.streams, t)
 	l.progress(t)
 }
@@ -118,21 +152,29 @@ func (l *Machine) Read(t *Task, count uint64) {
 	if s == nil || count <= s.read {
 		return
 	}
+	s.awaited = s.awaited || count > math.MaxUint32 && count < ReadAbandoned
 	if count > uint64(s.yielded) && count < ReadAbandoned && t.Spec.Backpressure {
 		return // the reader waits for the end of the stream, but backpressure still applies
 	}
 	if s.read = count; count != ReadStopped {
 		s.read = min(count, ReadAbandoned)
 	}
+	if count == ReadStopped && t.PausedUntil() != 0 {
+		l.Fail(t, &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			Message: "the stream was not retried because its reader has left",
+		}, l.now)
+		return
+	}
 	l.progress(t)
 }
 
-// ReaderGone unblocks the executor's streams whose reader has disconnected. Their further items are dropped and need no space.
-func (l *Machine) ReaderGone(x *Executor, reader Caller) {
+// ReaderGone stops or unblocks the executor's streams whose reader has disconnected. Their further items are dropped and need no space.
+func (l *Machine) ReaderGone(x *Executor, reader Caller, state ReaderState) {
 	var freed []*Task
 	for _, t := range x.streams {
 		if s := t.Stream(); s.Reader == reader {
-			s.read = max(s.read, ReadAbandoned)
+			s.loseReader(state)
 			freed = append(freed, t)
 		}
 	}

@@ -380,7 +380,7 @@ func (l *Machine) Failed(t *Task, e *mobulav1.ErrorValue, again bool, now int64)
 		l.fail(t, withExecutionOf(stopped, e))
 	case t.expiredBy(now): // the task noticed its deadline before the node's timer fired
 		l.fail(t, withExecutionOf(t.deadlineError(), e))
-	case again && t.retries != 0:
+	case again && t.mayRetry():
 		l.retry(t, e)
 		return true
 	case e == nil:

@@ -370,7 +370,7 @@ func (w *world) send(t *submission, p *process, lane *scheduler.Lane) {
 	p.inbox = append(p.inbox, func() { p.runs = append(p.runs, r) })
 	t.Sent()
 	if t.Stream() != nil {
-		w.l.StreamSent(&t.Task, true)
+		w.l.StreamSent(&t.Task, ReaderConnected)
 	}
 }
 

@@ -86,7 +86,11 @@ func (sr *streamRouter) onYield(s *session, payload []byte) error {
 // onSent records that a task was sent to its executor. It does nothing unless the task is a stream.
 func (sr *streamRouter) onSent(t *task) {
 	if t.Stream() != nil {
-		sr.lifecycle.StreamSent(&t.Task, sr.loop.session(t.from.id) == t.from || t.original() != t)
+		state := lifecycle.ReaderConnected
+		if sr.loop.session(t.from.id) != t.from && t.original() == t {
+			state = endedReader(t.from)
+		}
+		sr.lifecycle.StreamSent(&t.Task, state)
 		sr.loop.applyLifecycleEffects()
 	}
 }
@@ -174,23 +178,30 @@ func (sr *streamRouter) onConsumed(s *session, m *mobulav1.Consumed) error {
 	return nil
 }
 
-// reportProgress passes a read count to the worker of a stream.
+// reportProgress passes a read count to the worker of a stream. It sends no signal, which would interrupt native calls.
 func (sr *streamRouter) reportProgress(w *worker, handle, count uint64) {
-	m := &mobulav1.Consumed{Handle: handle, Items: count}
-	if count == lifecycle.ReadStopped { // A Python worker does not read its session while its generator runs.
-		sr.loop.sendAndSignal(w, mobulav1.FrameKind_FRAME_KIND_CONSUMED, m)
-		return
-	}
-	sr.loop.send(w.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, m)
+	sr.loop.send(w.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{Handle: handle, Items: count})
 }
 
-// readerGone unblocks the producers of all streams that a closed session was reading.
+// endedReader says how a session that is no longer open has ended.
+func endedReader(s *session) lifecycle.ReaderState {
+	switch {
+	case s.link != nil || s.conn == nil:
+		return lifecycle.ReaderUnreachable
+	case s.goodbye:
+		return lifecycle.ReaderExited
+	default:
+		return lifecycle.ReaderDied
+	}
+}
+
+// readerGone stops or unblocks the producers of all streams that a closed session was reading.
 func (sr *streamRouter) readerGone(s *session) {
 	for _, wid := range sr.workers.sortedIDs() {
-		sr.lifecycle.ReaderGone(&sr.workers.get(wid).Executor, s.caller())
+		sr.lifecycle.ReaderGone(&sr.workers.get(wid).Executor, s.caller(), endedReader(s))
 	}
 	for _, l := range s.job.links {
-		sr.lifecycle.ReaderGone(&l.Executor, s.caller())
+		sr.lifecycle.ReaderGone(&l.Executor, s.caller(), endedReader(s))
 	}
 	sr.loop.applyLifecycleEffects()
 }

@@ -164,7 +164,9 @@ func TestItemsWithoutAReaderAreDropped(t *testing.T) {
 	other := w.pythonWorker()
 	e := other.executes(child)
 	wk.hungUp() // the submitter exits
-	expectAbandoned(t, other)
+	if m := expect[*mobulav1.Consumed](other); m.GetItems() != lifecycle.ReadStopped {
+		t.Error(m)
+	}
 	other.yield(e, 1, "for nobody")
 	other.done(e, "1")
 	other.silence()

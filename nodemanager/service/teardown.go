@@ -80,7 +80,9 @@ func (n *Node) sessionEnded(s *session, err error) {
 		switch w := s.worker; {
 		case s.link != nil:
 			n.cluster.linkEnded(s.link, mayHaveRecords, err)
+			n.streams.readerGone(s)
 		case w == nil:
+			n.streams.readerGone(s) // Peers must be told before the end of the job closes its links.
 			n.jobs.driverGone(s.job, err)
 		default:
 			w.session, w.overflowed = nil, errors.Is(err, wire.ErrSlowPeer)
@@ -93,8 +95,8 @@ func (n *Node) sessionEnded(s *session, err error) {
 				n.lifecycle.Disconnected(&w.Executor, n.loop.now())
 				n.workers.killSoon(w)
 			}
+			n.streams.readerGone(s)
 		}
-		n.streams.readerGone(s)
 		n.objects.collectCycles(s.job)
 	})
 }

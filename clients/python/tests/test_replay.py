@@ -71,6 +71,19 @@ def test_a_replay_gets_the_arguments_of_the_failed_attempt(directory: Path) -> N
     assert not mobula.is_initialized()
 
 
+@pytest.mark.parametrize("returns", [2, "dynamic"])
+def test_a_generator_that_fails_after_an_item_is_saved(directory: Path, returns: Any) -> None:
+    def items() -> Iterator[int]:
+        yield 1
+        raise ValueError(f"in task {mobula.get_runtime_context().get_task_id()}")
+
+    refs: Any = mobula.remote(items).options(num_returns=returns).remote()
+    first, second = refs if returns == 2 else mobula.get(refs)
+    assert mobula.get(first) == 1
+    with pytest.raises(ValueError, match="in task None"):
+        mobula.replay(file_of(second))
+
+
 def test_only_a_first_failure_is_saved(directory: Path) -> None:
     fail = mobula.remote(lambda x: 1 / 0)
     directory.touch()

@@ -1,6 +1,8 @@
 """Time limits, retry delays, and streams that stop early. tests/languages has the cases between languages."""
 
+import ctypes
 import itertools
+import os
 import time
 
 import pytest
@@ -8,7 +10,7 @@ import pytest
 import mobula
 from mobula._gen import value_pb2
 from mobula._session.process import session
-from mobula.exceptions import TaskCancelledError, TimeLimitExceededError
+from mobula.exceptions import TaskCancelledError, TimeLimitExceededError, WorkerCrashedError
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -88,6 +90,67 @@ def test_a_stream_whose_end_is_awaited_runs_to_its_end(source):
     del stream
     get(end)
     assert get(source.total.remote()) == 10
+
+
+@pytest.mark.parametrize("use", ["read", "held", "dropped", "awaited"])
+def test_a_dead_reader_stops_a_stream_unless_it_was_left_to_run(source, use):
+    @mobula.remote(max_retries=0)
+    def reader():
+        stream = source.count.options(_generator_backpressure_num_objects=1).remote(100)
+        if use == "read":
+            next(stream)
+        elif use == "awaited":
+            stream.completed()
+        elif use == "dropped":
+            del stream
+        mobula.cluster_resources()  # The node has then received the earlier frames.
+        os._exit(1)
+
+    with pytest.raises(WorkerCrashedError):
+        get(reader.remote())
+    assert (get(source.total.remote()) == 100) == (use in ("dropped", "awaited"))
+
+
+def test_a_dropped_stream_outlives_the_worker_that_started_it(source):
+    @mobula.remote(max_calls=1)
+    def start():
+        source.count.options(_generator_backpressure_num_objects=1).remote(100)
+
+    get(start.remote())
+    assert get(source.total.remote()) == 100
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_leaving_a_loop_causes_no_interrupt_and_no_retry(tmp_path, fails):
+    @mobula.remote
+    class Sleeper:
+        attempts = interrupts = resumed = 0
+
+        @mobula.method(retry_exceptions=True, retry_delay=0, max_task_retries=2)
+        def items(self):
+            self.attempts += 1
+            usleep = ctypes.CDLL(None).usleep
+            if self.attempts == 1:
+                yield 0
+            while not (tmp_path / "left").exists():
+                self.interrupts -= usleep(200_000)
+            if fails:
+                raise ConnectionError
+            yield 1
+            self.resumed += 1
+
+        def counts(self):
+            return self.attempts, self.interrupts, self.resumed
+
+    sleeper = Sleeper.remote()
+    for _ in sleeper.items.remote():
+        time.sleep(0.02)
+        break
+    for _ in range(2):  # The node has then handled the stop.
+        mobula.cluster_resources()
+    (tmp_path / "left").touch()
+    for _ in range(2):  # A retry may run after the first call.
+        assert get(sleeper.counts.remote()) == (1, 0, 0)
 
 
 @pytest.mark.parametrize(("retried", "attempts"), [(False, 1), ([KeyError], 1), (True, 2), ([TimeLimitExceededError], 2), ([Exception], 2)])

@@ -25,6 +25,7 @@ def replay(path: str | os.PathLike[str], *, function: object = None) -> Any:
     """Runs a failed task again in this process, and returns its result or raises its exception. A generator's items are returned as a list.
 
     Workers save failed tasks if ``MOBULA_SAVE_FAILED_TASKS`` names a directory. The file contains pickles, so replay only files that you trust.
+    The runtime context is that of the caller, so ``get_task_id()`` returns None in a driver.
 
     Args:
         path: the file that the task's error names.

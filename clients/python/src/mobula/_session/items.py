@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from mobula._session.connection import Connection
     from mobula._session.payloads import Payloads
 
+_POLL_SECONDS = 0.0002
+"""The shortest time between two polls, so that a fast generator does not make a system call for each item."""
+
 
 class Items:
     """Limits the items that a worker's tasks yield, by the node's credit and by the progress of each reader."""
@@ -22,6 +26,7 @@ class Items:
     def __init__(self, connection: Connection, payloads: Payloads, credit_bytes: int) -> None:
         self._connection = connection
         self._payloads = payloads
+        self._next_poll = 0.0
         # Guarded by the connection's lock, except for reads of single entries.
         self._credit = credit_bytes or 1 << 62
         self._used = 0
@@ -76,6 +81,12 @@ class Items:
     def is_cancelled(self, execute: session_pb2.Execute) -> bool:
         """Reports whether the task was cancelled."""
         return execute.handle in self._cancelled
+
+    def poll(self) -> None:
+        """Handles the frames that have arrived. While a synchronous generator runs, no other thread may be reading them."""
+        if (now := time.monotonic()) >= self._next_poll:
+            self._next_poll = now + _POLL_SECONDS
+            self._connection.read_ready()
 
     def reader_left(self, execute: session_pb2.Execute) -> bool:
         """Reports whether the reader has asked the task to finish at its next item."""

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from functools import cache, partial
 from itertools import islice
 from types import AsyncGeneratorType, GeneratorType, ModuleType, NoneType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from mobula import _values
 from mobula._calls.call import DYNAMIC
@@ -228,9 +228,16 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
     except Exception as e:  # from user code, or because there are too few items
         if not items or entry.retries:
             raise
-        error = pack_error(e, entry, execute, None, process.worker.actor_repr if process.worker is not None else "")
+        error = _pack_item_error(e, entry, execute, process.worker.actor_repr if process.worker is not None else "")
         items += [Packed(_values.ERROR, error, [], [], len(error))] * (entry.returns - len(items))
     return items
+
+
+def _pack_item_error(e: Exception, entry: Entry, execute: session_pb2.Execute, actor_repr: str) -> bytes:
+    """Encodes a generator's exception that becomes a result. The task does not fail, so the debugging hooks are called here."""
+    error = pack_error(e, entry, execute, None, actor_repr)
+    task, debug = current.get(), getattr(process.worker, "debug", None)
+    return error if task is None or debug is None else cast("bytes", debug.failed(task, entry, e, error))
 
 
 def _note_cancelled(s: Session, execute: session_pb2.Execute) -> bool:
@@ -250,6 +257,7 @@ def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
     items, index = s.work.items, 0
     try:
         for item in adapt_stream(value):
+            items.poll()
             if items.reader_left(execute):
                 break
             index += 1
@@ -346,7 +354,7 @@ def _put_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execut
             if _note_cancelled(s, execute):
                 raise KeyboardInterrupt
     except Exception as e:  # from user code
-        error = pack_error(e, entry, execute, None, "")
+        error = _pack_item_error(e, entry, execute, "")
         refs.append(ObjectRef(s.put(Packed(_values.ERROR, error, [], [], len(error))), s))
     return refs
 
