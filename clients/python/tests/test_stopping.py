@@ -6,6 +6,7 @@ import os
 import time
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula._gen import value_pb2
@@ -31,9 +32,10 @@ def source(node):
                 yield i
                 self.made += 1
 
-        def until_cancelled(self):
+        def until_cancelled(self, resumed):
             self.made = 0
             yield 0
+            resumed.touch()
             while not mobula.get_runtime_context().is_canceled():
                 time.sleep(0.001)
             for _ in range(100):
@@ -50,9 +52,10 @@ def paced(source, n):
     return source.count.options(_generator_backpressure_num_objects=1).remote(n)
 
 
-def test_a_cancelled_method_stops_at_exactly_its_next_item(source):
-    stream = source.until_cancelled.remote()
+def test_a_cancelled_method_stops_at_exactly_its_next_item(source, tmp_path):
+    stream = source.until_cancelled.remote(tmp_path / "resumed")
     next(stream)
+    eventually((tmp_path / "resumed").exists)
     mobula.cancel(stream)
     assert get(source.total.remote()) == 1
     with pytest.raises(TaskCancelledError):
