@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._program import exit_status, ray_options
+from mobula._program import exit_status
 from mobula._program.connection_state import watchers
 from mobula._program.failure import current_failure
 from mobula._session.process import check_running, process, raise_file_limit
@@ -129,6 +129,8 @@ def init(
     """
     process.forked = False  # a forked child may open its own session
     check_running()
+    from mobula._program import ray_options
+
     ray_options.check(options)
     if local_mode:
         raise RuntimeError("`local_mode` is no longer supported: run the functions themselves to debug them in one process.")

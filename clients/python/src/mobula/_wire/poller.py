@@ -7,7 +7,6 @@ adds. When the budget is used up, polling pauses for a multiple of the lost time
 
 from __future__ import annotations
 
-import select
 from collections.abc import Callable
 from time import monotonic_ns
 
@@ -35,7 +34,9 @@ class Poller:
 
     def __init__(self) -> None:
         import ctypes
+        import select
 
+        self._new_poll, self._readable = select.poll, select.POLLIN
         self._yield_core: Callable[[], int] = ctypes.CDLL(None).sched_yield  # in Python 3.11, os.sched_yield keeps the interpreter lock
         self._began = 0
         self._was_short = False
@@ -66,8 +67,8 @@ class Poller:
         """Begins a wait, and polls if the reader should. Returns True if it has found the socket readable."""
         if not self.wait_began(monotonic_ns()) or fd < 0:
             return False
-        watched = select.poll()
-        watched.register(fd, select.POLLIN)
+        watched = self._new_poll()
+        watched.register(fd, self._readable)
         if watched.poll(0):
             return True  # the reader would not have slept, so polling has saved nothing
         ready, limit = False, self._began + POLL_NS

@@ -5,7 +5,7 @@ This code runs for every call, result and ref. It handles only the common cases,
 
 from __future__ import annotations
 
-import socket
+import _socket  # the module socket takes longer to import
 import sys
 import time
 from collections import deque
@@ -20,6 +20,8 @@ from mobula._wire.frames import DONE, FRAME_MAX, HEADER, HEADER_SIZE, SUBMIT, Br
 from mobula._wire.poller import Poller as Poller
 
 if TYPE_CHECKING:
+    import socket
+
     from mobula._session.session import Session
     from mobula._wire.conn import Conn
 
@@ -38,8 +40,8 @@ _RELEASES = 64
 
 _FILES_MAX = 16
 """How many received descriptors may wait for the frame that they belong to."""
-_ANCILLARY = socket.CMSG_SPACE(_FILES_MAX * 4) if hasattr(socket, "CMSG_SPACE") else 0
-_DONT_WAIT = int(socket.MSG_DONTWAIT)
+_ANCILLARY = _socket.CMSG_SPACE(_FILES_MAX * 4) if hasattr(_socket, "CMSG_SPACE") else 0
+_DONT_WAIT = _socket.MSG_DONTWAIT
 _INDEX_0 = b"\0\0\0\0"
 _U64 = Struct(">Q").pack
 _clock = time.perf_counter
