@@ -3,7 +3,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"unicode"
@@ -37,7 +36,7 @@ type Match struct {
 // Split returns the paragraphs of a Markdown document, without its blocks of code.
 //
 //mobula:remote
-func Split(_ context.Context, file, markdown string) ([]Passage, error) {
+func Split(file, markdown string) []Passage {
 	var passages []Passage
 	var heading string
 	var paragraph []string
@@ -59,13 +58,13 @@ func Split(_ context.Context, file, markdown string) ([]Passage, error) {
 			heading = strings.TrimLeft(line, "# ")
 		}
 	}
-	return passages, nil
+	return passages
 }
 
 // Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to worst.
 //
 //mobula:remote
-func Rerank(_ context.Context, query string, matches []Match) ([]Match, error) {
+func Rerank(query string, matches []Match) []Match {
 	wanted := words(query)
 	for i, match := range matches {
 		present := words(match.Passage.Heading + " " + match.Passage.Text)
@@ -76,7 +75,7 @@ func Rerank(_ context.Context, query string, matches []Match) ([]Match, error) {
 		}
 	}
 	slices.SortStableFunc(matches, func(a, b Match) int { return cmp.Compare(b.Score, a.Score) })
-	return matches, nil
+	return matches
 }
 
 func words(text string) []string {

@@ -75,10 +75,7 @@ func init() {
 			if err := in.Err(); err != nil {
 				return err
 			}
-			result, err := Rerank(ctx, query, matches)
-			if err != nil {
-				return out.Fail(err)
-			}
+			result := Rerank(query, matches)
 			stub.Set(out, result)
 			return out.Err()
 		},
@@ -95,10 +92,7 @@ func init() {
 			if err := in.Err(); err != nil {
 				return err
 			}
-			result, err := Split(ctx, file, markdown)
-			if err != nil {
-				return out.Fail(err)
-			}
+			result := Split(file, markdown)
 			stub.Set(out, result)
 			return out.Err()
 		},
@@ -108,9 +102,9 @@ func init() {
 // What follows does not compile if the source has changed since this file was generated. Then run go
 // generate.
 func _() {
-	type RerankHasChanged_RunGoGenerate func(context.Context, string, []Match) ([]Match, error)
+	type RerankHasChanged_RunGoGenerate func(string, []Match) []Match
 	var _ RerankHasChanged_RunGoGenerate = Rerank
-	type SplitHasChanged_RunGoGenerate func(context.Context, string, string) ([]Passage, error)
+	type SplitHasChanged_RunGoGenerate func(string, string) []Passage
 	var _ SplitHasChanged_RunGoGenerate = Split
 }
 

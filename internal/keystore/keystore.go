@@ -21,7 +21,10 @@ import (
 const retryFirst, retryMax = 20 * time.Millisecond, time.Second
 
 // Absent and Any stand for the version in a condition. Absent requires that the key does not exist, and Any requires nothing.
-const Absent, Any uint64 = 0, math.MaxUint64
+const (
+	Absent uint64 = 0
+	Any    uint64 = math.MaxUint64
+)
 
 // Store has the keys of one namespace. Its methods may be called from any goroutine. After an error, a write may have been applied.
 type Store struct {

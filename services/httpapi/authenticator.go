@@ -135,7 +135,7 @@ func (a *authenticator) readCookie(ctx context.Context, value string) (*entry, c
 	id, scope := parts[0], cookieScope(parts[1])
 	expires, err := strconv.ParseInt(parts[2], 10, 64)
 	if err != nil || expires <= time.Now().Unix() || !hmac.Equal([]byte(value), []byte(a.cookieValue(id, scope, expires))) {
-		return nil, "", nil
+		return nil, "", nil //nolint:nilerr // A malformed cookie is an unknown one, and no failure of the server.
 	}
 	return a.tokens.withID(id), scope, nil
 }

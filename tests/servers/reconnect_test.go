@@ -128,7 +128,7 @@ func drainUnderLoad(ctx context.Context, head, drained *node) {
 	serveMore()
 }
 
-//nolint:paralleltest // It sets variables, and measures the whole process.
+// This test is not parallel, because it sets variables and measures the whole process.
 func TestARemoteServiceKeepsNothingOfItsLostSessions(t *testing.T) {
 	long(t, "it restarts nodes ten times")
 	t.Setenv("MOBULA_BINARY", binary)

@@ -8,8 +8,10 @@ import (
 )
 
 const (
-	// MaxRetriesKey and RetryErrorsKey are the keys of the metadata that say how often, and after which failures, a submission runs again.
-	MaxRetriesKey, RetryErrorsKey = "mobula.dev/max-retries", "mobula.dev/retry-errors"
+	// MaxRetriesKey is the key of the metadata that says how often a submission runs again.
+	MaxRetriesKey = "mobula.dev/max-retries"
+	// RetryErrorsKey is the key that says whether a failure of the entrypoint is retried too.
+	RetryErrorsKey = "mobula.dev/retry-errors"
 	// retriesMax and summaryMax, in characters, keep the earlier attempts within the room that a record has beside its request.
 	retriesMax, summaryMax = 100, 200
 )

@@ -30,7 +30,8 @@ func producers(ctx context.Context) map[string]producer {
 	return map[string]producer{
 		"go task": TicksRemote,
 		"go isolated task": func(ctx context.Context, path string, options ...mobula.Option) mobula.Stream[int] {
-			return TicksRemote(ctx, path, append(options, mobula.IsolateProcess())...)
+			options = append(options, mobula.IsolateProcess())
+			return TicksRemote(ctx, path, options...)
 		},
 		"go actor":                          NewClockRemote(ctx).TicksRemote,
 		"go concurrent actor":               NewClockRemote(ctx, mobula.MaxConcurrency(2)).TicksRemote,
