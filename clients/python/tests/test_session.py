@@ -807,6 +807,7 @@ def test_interrupts_anywhere_lose_and_repeat_no_call(node, session):
     before = signal.signal(signal.SIGUSR1, interrupt)
     sender = threading.Thread(target=send_signals, daemon=True)
     sender.start()
+    gc.disable()  # A collection runs the callbacks and finalizers of other tests, and Python cannot raise an interrupt from those.
     try:
         while interrupted < 500:
             oid = b""
@@ -823,6 +824,7 @@ def test_interrupts_anywhere_lose_and_repeat_no_call(node, session):
         stop.set()
         sender.join()
         signal.signal(signal.SIGUSR1, before)
+        gc.enable()
     last = submit(session)
     assert session.get([last], SECONDS)[0].meta == last[:16]
     outcomes.put(None)
