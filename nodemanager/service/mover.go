@@ -160,7 +160,10 @@ func (mv *driverMover) onAdopt(s *session, question []byte, r *mobulav1.Reply) {
 		}
 	}
 	if driver == nil || driver.reconnection == nil || driver.reconnection.move.told < mobulav1.Notice_DRAIN_MOVE {
-		r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, Message: "the job has no driver that moves"}
+		r.Error = &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, Message: "the job has no driver that moves",
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		}
 		return
 	}
 	oid, lend := id.Object(question), question[len(question)-1] == askToLend
