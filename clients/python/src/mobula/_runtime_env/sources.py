@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import functools
 import hashlib
 import os
 import sys
@@ -30,36 +31,44 @@ def digest_sources(package: str) -> dict[str, str]:
         path = getattr(module, "__dict__", {}).get("__file__")
         if isinstance(path, str) and (name.partition(".")[0] == package or is_own(path)):
             pending.append(path)
-    roots = [Path(entry) for entry in sys.path if is_own(os.path.join(entry, ""))]
+    roots = [str(Path(entry)) for entry in sys.path if is_own(os.path.join(entry, ""))]
     digests = {}
+    followed: set[tuple[str, str]] = set()
     while pending:
         if (path := pending.pop()) not in digests and os.path.isfile(path):
             content = Path(path).read_bytes()
             digests[path] = hashlib.sha256(content).hexdigest()
-            if path.endswith(".py"):
-                pending += filter(is_own, map(str, _imported_files(Path(path), content, roots)))
+            for level, name in _imports(content) if path.endswith(".py") else ():
+                for base in map(str, Path(path).parents[level - 1 : level]) if level else roots:
+                    if (base, name) not in followed:
+                        followed.add((base, name))
+                        pending += filter(is_own, _files_of(base, name))
     return digests
 
 
-def _imported_files(file: Path, source: bytes, roots: list[Path]) -> Iterator[Path]:
-    """Yields the paths that the import statements of a file can refer to, whether or not they exist."""
+@functools.lru_cache(maxsize=2048)
+def _imports(source: bytes) -> frozenset[tuple[int, str]]:
+    """Returns the level and the dotted name of each import in a file. A large program takes seconds to parse, so the results are cached."""
     try:
         with warnings.catch_warnings(action="ignore"):
             tree = ast.parse(source)
     except (SyntaxError, ValueError, RecursionError):  # The process that imports the file reports this.
-        return
+        return frozenset()
+    found: set[tuple[int, str]] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            bases, names = roots, [alias.name for alias in node.names]
+            found.update((0, alias.name) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
-            bases = list(file.parents[node.level - 1 : node.level]) if node.level else roots
-            names = [f"{node.module or ''}.{alias.name}" for alias in node.names]
-        else:
-            continue
-        for base in bases:
-            for name in names:
-                path = base
-                for part in filter(None, name.split(".")):
-                    yield path / f"{part}.py"
-                    path /= part
-                    yield path / "__init__.py"
+            found.update((node.level, f"{node.module or ''}.{alias.name}") for alias in node.names)
+    return frozenset(found)
+
+
+def _files_of(base: str, name: str) -> Iterator[str]:
+    """Yields the paths below a directory that a dotted name can refer to. They need not exist."""
+    path = "" if base == "." else base
+    for part in filter(None, name.split(".")):
+        path = os.path.join(path, part)
+        yield f"{path}.py"
+        if not os.path.isdir(path):
+            return
+        yield os.path.join(path, "__init__.py")
