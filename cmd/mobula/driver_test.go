@@ -59,7 +59,7 @@ func function(name string, handler func(context.Context, *stub.Args, *stub.Resul
 
 // drive is the driver's main: it submits something of everything, says so, and ends with its standard input.
 func drive() error {
-	ctx, stop, err := mobula.Init(context.Background(), mobula.WithNamespace("tests"), mobula.WithOutput(nil))
+	ctx, stop, err := mobula.Init(context.Background(), mobula.WithNamespace("tests"), mobula.WithOutput(nil), mobula.WithReconnect(false))
 	if err != nil {
 		return err
 	}
