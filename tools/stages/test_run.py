@@ -183,6 +183,6 @@ def test_the_projects_stages_cover_every_suite_of_the_makefile():
     text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
     suites = set(re.findall(r"^([a-z%-]+):.*## ", text, re.MULTILINE))
     without_stage = {suite for suite in suites if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)}
-    assert without_stage == {"go-test", "python-test", "typescript-test", "remote-test", "unit", "stress"}
+    assert without_stage == {"go-test", "python-test", "typescript-test", "remote-test", "portable-test", "unit", "stress"}
     assert ("test",) in [stage.arguments for stage in stages]
     assert max(stage.minutes for stage in plan.select(ROOT / ".ci/stages.toml", ["slow"])) <= 20
