@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/internal/takeover"
+	"github.com/mobula-dev/mobula/internal/wire"
 )
 
 const (
@@ -61,8 +62,17 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 		a.registration = registry.NewEmbedded(a.cfg.Dir)
 		_ = a.registration.Publish(context.Background()) // Few programs need to be found, so a registry that cannot be written is not worth a warning.
 	}
-	if err := child.Ready(); err != nil {
-		return errors.Join(err, a.Close())
+	if err = a.serveStarter(child, gone); wire.HungUp(err) {
+		err = nil // The driver has left before its session was open, for example after Ctrl-C.
+	}
+	return errors.Join(err, a.Close(), os.RemoveAll(cfg.Dir))
+}
+
+// serveStarter reports that the node is ready, and returns when the program that started the node has left or gone is closed.
+func (a *Agent) serveStarter(child *takeover.Child, gone <-chan struct{}) error {
+	err := child.Ready()
+	if err != nil {
+		return err
 	}
 	serve := make(chan error, 1)
 	var starter <-chan struct{}
@@ -76,5 +86,5 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	case <-starter:
 	case err = <-serve:
 	}
-	return errors.Join(err, a.Close(), os.RemoveAll(cfg.Dir))
+	return err
 }

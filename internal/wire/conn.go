@@ -382,15 +382,15 @@ func (c *Conn) ReadAfterHangUp() {
 func (c *Conn) writeFailed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readsOn && hungUp(err) {
+	if c.readsOn && HungUp(err) {
 		c.stopWritingLocked(err)
 		return
 	}
 	c.failLocked(err)
 }
 
-// hungUp reports whether the error of a read or a write says that the peer has closed the socket.
-func hungUp(err error) bool {
+// HungUp reports whether the error of a read or a write says that the peer has closed the socket.
+func HungUp(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) ||
 		!platform.Linux && errors.Is(err, syscall.ENOTCONN)
 }

@@ -28,7 +28,7 @@ func (c *Conn) Fill() error {
 		err = io.EOF
 	}
 	if err != nil {
-		c.atEnd = hungUp(err)
+		c.atEnd = HungUp(err)
 		return c.readError(err)
 	}
 	return nil

@@ -10,10 +10,10 @@ import textwrap
 
 import pytest
 from conformance.waiting import alive
-from support.eventually import eventually
+from support.eventually import SECONDS, eventually
 
 from mobula._gen import session_pb2 as pb
-from mobula._program.node import StartError, find_binary, read_token, start_node
+from mobula._program.node import StartError, _await_ready, _launch, find_binary, read_token, start_node
 from mobula._session import takeover
 from mobula._session.session import Session
 
@@ -191,6 +191,21 @@ def test_an_embedded_node_starts_serves_its_driver_and_ends_with_it(binary):
         node.stop()
     assert node.poll() == 0
     assert not os.path.exists(node.directory)
+
+
+@pytest.mark.parametrize("moment", ["before ready", "with ready unread", "after ready"])
+def test_an_embedded_node_stops_quietly_if_its_driver_leaves_before_the_session(binary, capfd, moment):
+    connection, node = _launch(binary, {"CPUs": 1}, False, {})
+    try:
+        with connection:
+            if moment == "with ready unread":
+                connection.recv(1, socket.MSG_PEEK)
+            elif moment == "after ready":
+                _await_ready(connection)
+        status = node.process.wait(SECONDS)
+        assert (status, capfd.readouterr().err, os.path.exists(node.directory)) == (0, "", False)
+    finally:
+        node.stop()
 
 
 def test_the_token_of_a_node_is_its_drivers_secret(tmp_path):
