@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -78,6 +79,14 @@ def _small_collections() -> None:
     """Hides what earlier modules have imported from the garbage collector. A full store and many tests ask for collections, which would scan it."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _own_stubs() -> Iterator[None]:
+    """Forgets the stubs that a module's tests have imported. Otherwise every later ``init`` in this process would submit tasks to check them."""
+    yield
+    if connect := sys.modules.get("mobula.stubs._connect"):
+        connect.sources.clear()
 
 
 def _set_lease(request: pytest.FixtureRequest) -> Iterator[None]:

@@ -20,7 +20,9 @@ from support.nodes import environment
 
 import mobula
 from mobula._debug import task_file
+from mobula._program import helper_actors
 from mobula.exceptions import InvalidArgumentError, RayTaskError
+from mobula.stubs import Source
 
 SAMPLES = Path(__file__).parents[3] / "tests" / "vectors" / "saved-tasks"
 SAMPLE = SAMPLES / "python-1.task"
@@ -97,6 +99,12 @@ def test_only_a_first_failure_is_saved(directory: Path) -> None:
     nested = file_of(mobula.remote(lambda: mobula.get(fail.remote(2))).remote())
     assert set(directory.iterdir()) == {file_of(retried), nested}
     assert mobula.replay(nested, function=mobula.remote(lambda x: (yield x))) == [2]
+
+
+def test_the_tasks_of_the_runtime_are_not_saved(directory: Path) -> None:
+    assert "No module named 'missing'" in error_of(Source("python", "missing", "f()").connect())
+    assert "no_such_option" in error_of(mobula.remote(helper_actors._create).remote(type("Helper", (), {}), {"no_such_option": 1}, ()))
+    assert not directory.exists()
 
 
 def test_the_stored_sample_replays() -> None:

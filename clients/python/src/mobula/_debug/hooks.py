@@ -9,7 +9,7 @@ from bdb import BdbQuit
 from types import FrameType
 from typing import TYPE_CHECKING, cast
 
-from mobula._calls.call import FUNCTION
+from mobula._calls.call import CONNECT, FUNCTION
 from mobula._debug import frames
 from mobula._gen import value_pb2
 from mobula._session.process import Task, current, process
@@ -54,7 +54,7 @@ class Hooks:
         """Saves a task and starts the post-mortem debugger, if the variables request that. Returns the task's encoded error."""
         try:
             try:
-                if _is_own_failure(task, e):
+                if _is_own_failure(task, e) and not _is_internal(task, entry, e):
                     encoded = self._save(task, entry, encoded)
                     if wants_post_mortem() and (tb := frames.user_traceback(e)):
                         self.debugger().examine(e, tb)
@@ -80,6 +80,13 @@ class Hooks:
 def _is_own_failure(task: Task, e: BaseException) -> bool:
     """Reports whether a task has failed by itself, and not because of another task, a cancellation or pdb's ``quit``."""
     return task.began and not task.cancelled and not any(isinstance(cause, (RayTaskError, BdbQuit)) for cause in frames.causes(e))
+
+
+def _is_internal(task: Task, entry: Entry, e: BaseException) -> bool:
+    """Reports whether a failure belongs to a task that Mobula has submitted for itself. Such tasks also fail in normal operation."""
+    if task.template.name.endswith(CONNECT):
+        return True
+    return str(getattr(entry.function, "__module__", "")).startswith("mobula.") and frames.user_traceback(e) is None
 
 
 def wants_post_mortem() -> bool:
