@@ -58,7 +58,9 @@ def run_pipeline(folder: str, function: str, checkpoints: str) -> None:
     began = time.monotonic()
     # With one block for each file, the run without checkpoints keeps both CPUs busy until its end.
     source = data.read_parquet(f"{folder}/in", override_num_blocks=FILES if function == "slow" else None)
-    (source.map(slow) if function == "slow" else source.map_batches(fast, batch_format="pyarrow")).write_parquet(f"{folder}/out")
+    # Without a batch size, whole blocks are committed, and the kill could leave fewer than ten million ids.
+    mapped = source.map(slow) if function == "slow" else source.map_batches(fast, batch_format="pyarrow", batch_size=100_000)
+    mapped.write_parquet(f"{folder}/out")
     Path(folder, "seconds").write_text(str(time.monotonic() - began))
 
 
@@ -151,7 +153,9 @@ def memory(folder: Path) -> bool:
         before = pipeline.calls()
         seconds, peak = pipeline.finish(measures_memory=True)
         skipped = pipeline.rows - (pipeline.calls() - before)
-        met += [report(f"memory to resume with {kind} ids", peak / 1e6, 1000, "MB", f"{skipped:,} ids, {seconds:.0f} s"), skipped >= MANY_ROWS]
+        if skipped < MANY_ROWS:
+            raise SystemExit(f"the checkpoint had only {skipped:,} {kind} ids, so its memory was not measured for {MANY_ROWS:,}")
+        met.append(report(f"memory to resume with {kind} ids", peak / 1e6, 1000, "MB", f"{skipped:,} ids, {seconds:.0f} s"))
         shutil.rmtree(pipeline.folder)
     return all(met)
 
