@@ -33,6 +33,9 @@ type Client struct {
 // the shared secret, for which password may stand in.
 func Dial(ctx context.Context, address, password string) (*Client, error) {
 	address = DefaultAddress(address)
+	if err := registry.RefuseList(address); err != nil {
+		return nil, err
+	}
 	if registry.NeedsLookup(address) {
 		node, err := registry.Find(ctx, address)
 		if err != nil {

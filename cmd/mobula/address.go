@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
-	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
 	"github.com/mobula-dev/mobula/internal/registry"
 )
 
@@ -111,7 +110,7 @@ func (t *target) resolve(ctx context.Context) (string, error) {
 	if address == "" {
 		return t.implicit(ctx)
 	}
-	if err := httpport.RefuseList(address); err != nil {
+	if err := registry.RefuseList(address); err != nil {
 		return "", err
 	}
 	if !registry.NeedsLookup(address) {

@@ -37,7 +37,7 @@ func (c *initConfig) startRelay(ctx context.Context, failover bool) (err error) 
 
 // splitAddresses returns the addresses in a comma-separated list. An empty text gives one empty address.
 func splitAddresses(text string) ([]string, error) {
-	if _, err := os.Stat(strings.TrimPrefix(text, "unix:")); err == nil || !strings.Contains(text, ",") {
+	if !registry.IsList(text) {
 		return []string{text}, nil
 	}
 	addresses := strings.Split(text, ",")

@@ -26,7 +26,7 @@ func Find(ctx context.Context, address string, variables ...string) (_ httproute
 		address = cmp.Or(address, os.Getenv(name))
 	}
 	address = cmp.Or(address, registry.Auto)
-	if err := RefuseList(address); err != nil {
+	if err := registry.RefuseList(address); err != nil {
 		return httproute.Access{}, "", err
 	}
 	switch {

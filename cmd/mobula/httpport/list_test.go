@@ -16,7 +16,7 @@ func TestAListOfAddressesIsRefusedButADirectoryMayHaveAComma(t *testing.T) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := RefuseList("unix:" + dir); err != nil {
+	if _, _, err := Find(t.Context(), "unix:"+dir); err == nil || strings.Contains(err.Error(), "list of addresses") {
 		t.Errorf("a directory: %v", err)
 	}
 }
