@@ -1707,7 +1707,7 @@ type Submit struct {
 	Parent uint64 `protobuf:"varint,11,opt,name=parent,proto3" json:"parent,omitempty"`
 	// Names of the trailing arguments that were given by name.
 	Keywords []string `protobuf:"bytes,12,rep,name=keywords,proto3" json:"keywords,omitempty"`
-	// Between nodes, for the creation of an actor: its incarnation; 0 is the first.
+	// Between nodes: the incarnation of an actor that is created, or the attempt of a function task; 0 is the first.
 	Incarnation uint32 `protobuf:"varint,13,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
 	Spared uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`

@@ -760,7 +760,7 @@ export type Submit = Message<"mobula.v1.Submit"> & {
   keywords: string[];
 
   /**
-   * Between nodes, for the creation of an actor: its incarnation; 0 is the first.
+   * Between nodes: the incarnation of an actor that is created, or the attempt of a function task; 0 is the first.
    *
    * @generated from field: uint32 incarnation = 13;
    */
