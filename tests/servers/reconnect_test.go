@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,7 +17,9 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/clients/go/mobula/serve"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/otlp"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -81,6 +85,46 @@ func TestADriverReconnectsAndKeepsItsDetachedActors(t *testing.T) {
 	if got := fmt.Sprint(slices.Collect(states)); got != "[connected reconnecting connected closed]" {
 		t.Errorf("the states were %s", got)
 	}
+}
+
+// This test is not parallel, because it sets variables.
+func TestServeAnswersAndTracesAfterAReconnection(t *testing.T) {
+	collector := otlp.Start(t)
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.Endpoint())
+	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "10")
+	n := newNode(t, "up", "--cpus=2")
+	n.Host = ""
+	ctx, _ := openService(t, n.start().Dir)
+	shelves, err := serve.Deploy(ctx, serve.Config{Name: "shelves"}, func(ctx context.Context) work.ShelfHandle { return work.NewShelfRemote(ctx) })
+	check(t, err)
+	defer shelves.Close()
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+	check(t, err)
+	serving, cancel := context.WithCancel(ctx)
+	defer cancel()
+	served, endpoint := make(chan error, 1), serve.Method(shelves, work.ShelfHandle.MakeRemote)
+	go func() {
+		served <- serve.HTTP(serving, l, serve.HTTPConfig{}, serve.Routes{"/before": endpoint, "/after": endpoint})
+	}()
+	post := func(path string) {
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+path, strings.NewReader("1"))
+		check(t, err)
+		response, err := (&http.Client{Timeout: waitLimit}).Do(request)
+		check(t, err)
+		if check(t, response.Body.Close()); response.StatusCode != http.StatusOK {
+			t.Fatalf("%s has answered with %s", path, response.Status)
+		}
+	}
+
+	post("/before")
+	n.Kill()
+	awaitState(ctx, t, mobula.Reconnecting)
+	n.Start()
+	awaitState(ctx, t, mobula.Connected)
+	post("/after")
+	wait.Until(t, "the later request has a span", func() bool { return strings.Contains(collector.Spans().Tree(), "POST /after") })
+	cancel()
+	check(t, <-served)
 }
 
 func TestAServiceLeavesADrainingNodeWithoutAFailedCall(t *testing.T) {

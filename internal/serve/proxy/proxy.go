@@ -60,7 +60,7 @@ func (e *StatusError) Error() string { return e.Text }
 type Proxy struct {
 	config    Config
 	tls       *tls.Config
-	tracer    *telemetry.Tracer
+	tracer    func() *telemetry.Tracer // nil if no spans are recorded
 	table     atomic.Pointer[table]
 	buffered  atomic.Int64
 	unrouted  meter
@@ -90,7 +90,19 @@ func New(c Config) (*Proxy, error) {
 }
 
 // SetTracer makes the proxy record a span for each request. It must be called before Serve.
-func (p *Proxy) SetTracer(t *telemetry.Tracer) { p.tracer = t }
+func (p *Proxy) SetTracer(t *telemetry.Tracer) {
+	p.SetTracerFunc(func() *telemetry.Tracer { return t })
+}
+
+// SetTracerFunc is like SetTracer for a tracer that can be replaced. Each request calls current from its own goroutine.
+func (p *Proxy) SetTracerFunc(current func() *telemetry.Tracer) { p.tracer = current }
+
+func (p *Proxy) currentTracer() *telemetry.Tracer {
+	if p.tracer == nil {
+		return nil
+	}
+	return p.tracer()
+}
 
 // Serve serves the connections of l until ctx is done, and then gives open requests a few seconds to finish. Handlers see the values of
 // ctx.
@@ -141,7 +153,7 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(ctx)
 	}
 	found := t.find(r.URL.Path)
-	r, span := telemetry.StartRequest(p.tracer, r, found.pattern())
+	r, span := telemetry.StartRequest(p.currentTracer(), r, found.pattern())
 	if err == nil {
 		err = handle(found, w, r, body)
 	}

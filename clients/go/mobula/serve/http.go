@@ -11,6 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/internal/serve/proxy"
+	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
 // HTTPConfig holds the limits of the HTTP server. Its zero value is usable.
@@ -34,9 +35,12 @@ func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) erro
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}
-	if rt, _ := core.From(ctx); rt != nil {
-		p.SetTracer(rt.Tracer)
-	}
+	p.SetTracerFunc(func() *telemetry.Tracer { // A driver that reconnects closes the tracer of its earlier session.
+		if rt, _ := core.From(ctx); rt != nil {
+			return rt.Tracer
+		}
+		return nil
+	})
 	table, pools := map[string]proxy.Route{}, map[string]func() Counts{}
 	for path, endpoint := range routes {
 		if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "/-/") {
