@@ -57,8 +57,9 @@ test("a batch program stays on a draining node", async (t) => {
   const [head, member] = (await startNodes(t, 2)) as [Node, Node];
   await mobula.init({ address: `${member.directory},${head.directory}` });
   const [own, stored] = [Journals.remote(), await mobula.put(1)];
+  await mobula.get(own.echo.remote(stored)); // The node must know both before the drain begins.
   await assert.rejects(head.run("drain", member.id, "--timeout", "3s"), /connected driver/);
-  assert.equal(mobula.connectionState(), "draining");
+  await reaches("draining");
   assert.equal(await mobula.get(own.echo.remote(add.remote(stored, 2))), 3);
   await mobula.shutdown();
   await member.exited();

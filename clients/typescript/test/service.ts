@@ -1,9 +1,8 @@
 // A service for the tests of reconnection, and a cluster for it.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { randomInt } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
@@ -52,13 +51,11 @@ export async function startNodes(t: TestContext, count: number): Promise<Node[]>
     rmSync(dirname(secret), { recursive: true });
   });
   while (nodes.length < count) {
-    const server = createServer().listen(0, "127.0.0.1");
-    await once(server, "listening");
-    const { port } = server.address() as AddressInfo;
-    await once(server.close(), "close");
+    // Each node has its own loopback address, so that no other test takes its ports while it restarts.
+    const host = `127.${randomInt(1, 251)}.${randomInt(250)}.${randomInt(1, 251)}`;
     const command = nodes[0]?.joinArguments().slice(0, 2) ?? ["up"];
-    const args = [...command, "--secret-file", secret, "--listen", "127.0.0.1", "--cpus", "1", "--dashboard-port", String(port)];
-    nodes.push(Object.assign(await new NodeProcess(findProgram(), args).ready(), { remote: `mobula://127.0.0.1:${port}` }));
+    const args = [...command, "--secret-file", secret, "--listen", host, "--cpus", "1", "--dashboard-host", host];
+    nodes.push(Object.assign(await new NodeProcess(findProgram(), args).ready(), { remote: `mobula://${host}` }));
   }
   return nodes;
 }
