@@ -80,6 +80,9 @@ func Serve(l net.Listener, take func() Snapshot) {
 
 // Read returns a snapshot of a worker. If the worker does not answer before ctx is done, the error is that of ctx.
 func Read(ctx context.Context, worker id.Worker) (*Snapshot, error) {
+	if !supported {
+		return nil, errors.New("stacks and profiles are not available on macOS or with the portable back end")
+	}
 	c, err := new(net.Dialer).DialContext(ctx, "unix", address(worker))
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT):

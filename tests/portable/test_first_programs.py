@@ -55,6 +55,12 @@ def test_the_report_of_the_dashboard_is_written(tmp_path: Path) -> None:
     assert done.returncode == 0 and (tmp_path / "report.html").stat().st_size, done.stderr
 
 
+def test_the_dashboard_serves_its_page_and_its_api() -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        done = run(sys.executable, Path(__file__).with_name("read_dashboard.py"), BINARY, directory)
+    assert done.returncode == 0, done.stderr
+
+
 def test_doctor_says_that_a_node_serves_one_machine() -> None:
     assert "serves one machine" in " ".join(run(BINARY, "doctor").stdout.split())
 
