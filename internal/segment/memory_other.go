@@ -4,6 +4,7 @@ package segment
 
 import (
 	"errors"
+	"fmt"
 	"os"
 )
 
@@ -36,7 +37,7 @@ func back(f *os.File, _ []byte, offset, n uint64) error {
 	for n > 0 {
 		k, err := f.WriteAt(zeros[:min(n, uint64(len(zeros)))], int64(offset))
 		if err != nil {
-			return errors.Join(ErrNoMemory, err)
+			return fmt.Errorf("%w, which is in TMPDIR: %w", ErrNoMemory, err)
 		}
 		offset, n = offset+uint64(k), n-uint64(k)
 	}

@@ -154,7 +154,9 @@ func checkSize(size uint64) error {
 // back puts memory behind a block that was just placed.
 func (w *Writer) back(a *arena, b Block) (Block, []byte, error) {
 	if err := a.segment.Back(b.End()); err != nil {
-		return Block{}, nil, errors.Join(fmt.Errorf("allocate object of %d bytes: %w", b.Size, err), w.Free(b))
+		err = errors.Join(fmt.Errorf("allocate object of %d bytes: %w", b.Size, err), w.Free(b))
+		_, trimErr := w.Trim(0) // The part that was backed would keep the machine full.
+		return Block{}, nil, errors.Join(err, trimErr)
 	}
 	w.prefault(a, b.Size)
 	return b, a.segment.bytes(b.Offset, b.Size), nil

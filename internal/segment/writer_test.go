@@ -360,6 +360,9 @@ func TestFullMachineLeavesTheWriterWhole(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 	}
+	if count, _, _ := w.Segments(); count != 0 {
+		t.Errorf("%d empty segments keep their space on a full machine", count)
+	}
 	full = false
 	_, buf := acquire(t, w, 3<<20)
 	pattern(buf, 1)
