@@ -2,9 +2,11 @@
 
 import collections
 import functools
+import http
 import re
 import subprocess
 import sys
+import types
 
 import numpy as np
 import pandas as pd
@@ -141,6 +143,23 @@ def values_with(x):
         *(lambda: x, lambda y=x: y, lambda *, y=x: y, functools.partial(max, x), functools.cache(lambda: x), {x: 1}.get, np.vectorize(lambda: x)),
         *(eval(f"lambda: {x}"), eval("lambda: [y for _ in 'a']", {"y": x}), {frozenset([x])}, bytes([x]), np.random.default_rng(x), 10**5000 + x),
     ]
+
+
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [(np.sin, np.cos), (np.mean, np.median), (np.dtype("U1"), np.dtype("U2")), (http.HTTPMethod.GET, http.HTTPMethod.PUT), (col("a"), col("b"))],
+    ids=["ufunc", "function", "dtype", "enum", "expression"],
+)
+def test_a_setting_in_an_imported_module_is_compared(tmp_path, monkeypatch, one, other):
+    module = types.ModuleType("chosen_settings")
+    module.__file__ = str(tmp_path / "chosen_settings.py")
+    monkeypatch.setitem(sys.modules, module.__name__, module)
+
+    def digest(value):
+        module.CHOICE = value
+        return Hasher([]).digest(lambda: module.CHOICE)
+
+    assert digest(one) == digest(one) != digest(other)
 
 
 def test_equal_values_have_one_digest_and_different_values_have_two(node):

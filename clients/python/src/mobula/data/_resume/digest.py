@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import dis
+import enum
 import hashlib
 import importlib.util
 import marshal
@@ -25,6 +26,7 @@ from mobula._runtime_env.sources import is_own
 from mobula.data._blocks import tables
 from mobula.data._engine.functions import Function
 from mobula.data._lazy import is_instance, np, pa
+from mobula.data.expressions import Expr
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str})
 _PACKAGES_OF_VALUES = (
@@ -72,7 +74,8 @@ def _module_variable(value: object) -> object:
     """
     kind = type(value)
     is_plain = kind.__module__.partition(".")[0] in _PACKAGES_OF_VALUES
-    return value if is_plain or isinstance(value, type | np.ndarray | np.generic) or _is_own_module(kind.__module__) else kind
+    is_plain |= isinstance(value, (type, enum.Enum, Expr, np.ndarray, np.generic, np.dtype, np.ufunc, type(np.mean)))
+    return value if is_plain or _is_own_module(kind.__module__) else kind
 
 
 class Hasher:
