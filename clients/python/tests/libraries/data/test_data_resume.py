@@ -5,7 +5,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 import types
 from fractions import Fraction
 from pathlib import Path
@@ -15,6 +14,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from pyarrow import fs
+from support.eventually import eventually
 from support.nodes import environment, nodes
 from support.s3 import SECRET, USER, s3_server
 
@@ -109,8 +109,7 @@ def test_rows_that_a_filter_dropped_are_not_computed_again(job):
 def test_a_slow_row_delays_no_commit_and_the_files_keep_the_order_of_the_rows(job):
     def fail_late(row):
         if row["id"] == 1 and not (job.folder / "failed").exists():
-            while len(list(job.checkpoint.glob("*/*.record"))) < 2:
-                time.sleep(0.01)
+            eventually(lambda: len(list(job.checkpoint.glob("*/*.record"))) >= 2, "two commits")
             (job.folder / "failed").touch()
             raise OverflowError
         return row
@@ -281,6 +280,23 @@ def test_a_run_fails_when_a_later_run_has_taken_over(job):
 
     with pytest.raises(CheckpointError, match="another run"):
         job.run(override_filesystem=Overtaken())
+    # A late task of the first run may keep its hidden folder from being deleted. Readers ignore that folder.
+    assert pq.read_table(job.out)["id"].to_pylist() == list(range(ROWS))
+
+
+def test_a_write_begins_while_another_deletes_its_checkpoint_in_the_same_path(job):
+    other = job.checkpoint / "write-other"
+    other.mkdir(parents=True)
+    (other / "manifest").touch()
+
+    class Deleting(fs.LocalFileSystem):
+        def open_input_stream(self, path):
+            shutil.rmtree(other, ignore_errors=True)
+            return super().open_input_stream(path)
+
+    with pytest.raises(CheckpointCorruptError, match="truncated"):
+        job.run()
+    job.run(override_filesystem=Deleting())
     assert job.column() == list(range(ROWS))
 
 

@@ -30,7 +30,7 @@ from mobula.data._resume import ids
 from mobula.data._resume.fingerprint import Fingerprint
 from mobula.data._resume.sink import Written
 from mobula.data._resume.storage import Folder, corrupt
-from mobula.data.checkpoint import CheckpointError
+from mobula.data.checkpoint import CheckpointCorruptError, CheckpointError
 
 _THIS_PROCESS = os.urandom(8).hex()
 
@@ -111,8 +111,15 @@ class Checkpoint:
         names = self._root.names()
         if any(name.endswith(".parquet") for name in names):
             raise CheckpointError(f"{self._root.path} has Parquet files, like a checkpoint of Ray, which Mobula cannot resume: use another path")
-        folders = [self._root.child(name) for name in names if name.startswith("write-")]
-        return [Manifest.from_json(folder.read("manifest")[0]) for folder in folders if folder.has("manifest")]
+        manifests = []
+        for folder in (self._root.child(name) for name in names if name.startswith("write-")):
+            try:
+                if folder.has("manifest"):
+                    manifests.append(Manifest.from_json(folder.read("manifest")[0]))
+            except CheckpointCorruptError:
+                if folder.has("manifest"):  # Otherwise its write has just finished and deleted it.
+                    raise
+        return manifests
 
     def take_over(self, expected: Manifest | None) -> None:
         """Makes this run the owner, so that an earlier run fails at its next commit. A lock could outlast a host that has lost power."""
