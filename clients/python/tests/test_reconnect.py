@@ -64,6 +64,8 @@ def get(refs: Any) -> Any:
 
 @pytest.fixture
 def group(binary: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Nodes]:
+    mobula.shutdown()  # The session of an earlier test may still be reconnecting, and its end would count as a change of state.
+    monkeypatch.setattr("mobula._program.dial._HANDSHAKE_SECONDS", SECONDS)  # A stall must not send the driver to its second address.
     for name in os.environ.keys() - environment().keys():
         monkeypatch.delenv(name)
     with nodes(binary) as group:
@@ -266,6 +268,7 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
     with load(in_order(1, lambda: actor), in_order(2, lambda: mobula.get_actor("kept")), chain, lambda n: asyncio.run(awaited(n))):
         head.must("drain", other.id, "--timeout=1m")
         await_node(head)
+    eventually(lambda: len(states) >= 3)
     assert states == ["connected", "draining", "connected"]
 
 

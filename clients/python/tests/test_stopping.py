@@ -106,7 +106,8 @@ def test_a_dead_reader_stops_a_stream_unless_it_was_left_to_run(source, use):
             stream.completed()
         elif use == "dropped":
             del stream
-        mobula.cluster_resources()  # The node has then received the earlier frames.
+        for _ in range(2):  # The node has then handled the frame of a dropped stream, which may follow the first query.
+            mobula.cluster_resources()
         os._exit(1)
 
     with pytest.raises(WorkerCrashedError):

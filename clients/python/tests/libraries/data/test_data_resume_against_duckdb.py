@@ -4,11 +4,20 @@ import itertools
 import random
 import subprocess
 import sys
+import threading
 
 import pytest
 import resumed_plans
 from resumed_plans import Crash, Plan, crashing
+from support.eventually import eventually
 from support.nodes import environment, nodes
+
+import mobula
+
+
+def all_tasks_have_stopped():
+    is_cancelling = any(thread.name == "mobula-data-cancel" for thread in threading.enumerate())
+    return not is_cancelling and mobula.available_resources().get("CPU") == mobula.cluster_resources()["CPU"]
 
 
 @pytest.fixture
@@ -22,6 +31,8 @@ def attempt(monkeypatch):
         try:
             plan.run(crashing(plan.is_local, crash_at), cpus)
         except Crash:
+            if not plan.is_local:  # On an object store, a task that outlasts the next attempt adds duplicate rows, as the manual says.
+                eventually(all_tasks_have_stopped, "the tasks of the crashed attempt")
             return False
         return True
 
