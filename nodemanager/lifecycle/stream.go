@@ -3,7 +3,6 @@ package lifecycle
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -33,11 +32,11 @@ type ReaderState uint8
 const (
 	// ReaderConnected means that the session is open.
 	ReaderConnected ReaderState = iota
-	// ReaderUnreachable means that the session was a link. Other nodes may still need the stream, so it continues.
-	ReaderUnreachable
-	// ReaderExited means that a client has closed its session. The streams that it had begun to read stop.
+	// ReaderInternal means that the node itself has submitted the stream, so it continues.
+	ReaderInternal
+	// ReaderExited means that a client or a peer has closed its session. The streams that it had begun to read stop.
 	ReaderExited
-	// ReaderDied means that a client has disconnected without a goodbye. The streams that it still held stop.
+	// ReaderDied means that a client or a peer has disconnected without a goodbye. The streams that it still held stop.
 	ReaderDied
 )
 
@@ -59,6 +58,8 @@ func (t *Task) streamStopped() bool { return t.Stream() != nil && t.Stream().rea
 func (t *Task) mayRetry() bool { return t.retries != 0 && !t.streamStopped() }
 
 const (
+	// readAll is the read count of a reader that waits for the end of the stream. No stream has that many items.
+	readAll = 1 << 32
 	// ReadAbandoned is the read count of a reader that will read no more. Neither credit nor backpressure limits its stream, and further
 	// items are dropped.
 	ReadAbandoned = 1 << 63
@@ -111,7 +112,16 @@ func (l *Machine) StreamSent(t *Task, state ReaderState) {
 	s.next = 1
 	s.loseReader(state)
 	t.executor.streams = append(t.executor.streams, t)
+	l.forwardAwaited(t)
 	l.progress(t)
+}
+
+// forwardAwaited tells a remote node that the reader has asked for the end of a stream, so that the stream continues if this node is lost.
+// Without backpressure, the read count says that.
+func (l *Machine) forwardAwaited(t *Task) {
+	if x := t.executor; t.Stream().awaited && t.Spec.Backpressure && x != nil && x.remote && !x.disconnected && t.phase != unsent {
+		l.emit(Effect{Kind: Progress, Task: t, Executor: x, Count: readAll})
+	}
 }
 
 // Item records that an executor has yielded item number index of task t, with a value of size bytes. t is nil for an abandoned task.
@@ -152,7 +162,10 @@ func (l *Machine) Read(t *Task, count uint64) {
 	if s == nil || count <= s.read {
 		return
 	}
-	s.awaited = s.awaited || count > math.MaxUint32 && count < ReadAbandoned
+	if !s.awaited && count >= readAll && count < ReadAbandoned {
+		s.awaited = true
+		l.forwardAwaited(t)
+	}
 	if count > uint64(s.yielded) && count < ReadAbandoned && t.Spec.Backpressure {
 		return // the reader waits for the end of the stream, but backpressure still applies
 	}

@@ -67,7 +67,7 @@ func (f *flow) take() bool {
 func (f *flow) leave() {
 	f.gone = true
 	for _, p := range f.w.processes {
-		f.w.l.ReaderGone(&p.Executor, f.task.Stream().Reader, ReaderUnreachable)
+		f.w.l.ReaderGone(&p.Executor, f.task.Stream().Reader, ReaderInternal)
 	}
 	for ; f.taken < f.there; f.taken++ {
 		f.w.l.ItemFreed(&f.w.job, f.size, false)

@@ -183,11 +183,12 @@ func (sr *streamRouter) reportProgress(w *worker, handle, count uint64) {
 	sr.loop.send(w.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{Handle: handle, Items: count})
 }
 
-// endedReader says how a session that is no longer open has ended.
+// endedReader says how a session that is no longer open has ended. A link counts like a client, because no node takes over the streams of a
+// lost owner, and an owner that has only lost the link submits them again.
 func endedReader(s *session) lifecycle.ReaderState {
 	switch {
-	case s.link != nil || s.conn == nil:
-		return lifecycle.ReaderUnreachable
+	case s.conn == nil:
+		return lifecycle.ReaderInternal
 	case s.goodbye:
 		return lifecycle.ReaderExited
 	default:

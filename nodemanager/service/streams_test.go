@@ -494,3 +494,36 @@ func TestAStreamWithBackpressureResumesAfterItsNodeIsLost(t *testing.T) {
 		})
 	}
 }
+
+func TestTheStreamOfADetachedActorStopsWhenItsReadersNodeIsLost(t *testing.T) {
+	t.Parallel()
+	for awaited, want := range map[string]uint64{"never": lifecycle.ReadStopped, "queued": lifecycle.ReadAbandoned, "running": lifecycle.ReadAbandoned} {
+		t.Run(awaited, func(t *testing.T) {
+			t.Parallel()
+			here, there := openTwo(t, onlyThere)
+			d, _ := here.pythonDriver()
+			actor := d.submit(d.template(anActor, detachedActor, options(farActor)))
+			c := d.submit(d.template(aMethod, streaming, options(func(o *mobulav1.Options) { o.GeneratorBackpressure = 1 })), on(actor))
+			stream := c.object(0)
+			awaitEnd := func(when string) {
+				if when == awaited {
+					d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1 << 32})
+					d.silence()
+				}
+			}
+			awaitEnd("queued")
+			host := there.pythonWorker()
+			host.done(host.executes(actor), "made")
+			d.result(actor, 0)
+			host.yield(host.executes(c), 1, "first")
+			d.result(c, 1)
+			awaitEnd("running")
+			d.send(&mobulav1.Consumed{ObjectId: stream[:], Items: 1})
+			expect[*mobulav1.Consumed](host)
+			there.cut()
+			if m := expect[*mobulav1.Consumed](host); m.GetItems() != want {
+				t.Errorf("the producer is told %v, want %d", m, want)
+			}
+		})
+	}
+}
