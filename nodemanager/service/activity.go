@@ -3,6 +3,7 @@ package service
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -169,17 +170,33 @@ func (w *worker) begunTasks(yield func(*task) bool) {
 		}
 	}
 	for _, a := range w.Actors() {
-		calls := a.Running()
-		grouped := len(calls) > 0 && len(taskBehind(calls[0]).actor().tmpl.options.GetConcurrencyGroups()) > 0
-		if grouped {
-			calls = a.InFlight()
-		}
-		for _, call := range calls {
-			if t := taskBehind(call); begun(t) && (!grouped || hasTurn(t)) && !yield(t) {
+		for _, call := range callsWithRoom(a) {
+			if t := taskBehind(call); begun(t) && !yield(t) {
 				return
 			}
 		}
 	}
+}
+
+// callsWithRoom returns the calls of an actor for which hasRoomInActor is true, in one pass.
+func callsWithRoom(a *lifecycle.Actor) (calls []*lifecycle.Task) {
+	class := actorOf(a).tmpl.options
+	if len(class.GetConcurrencyGroups()) == 0 {
+		return a.Running()
+	}
+	taken := make(map[string]int)
+	for _, call := range a.InFlight() {
+		if group := taskBehind(call).tmpl.options.GetConcurrencyGroup(); taken[group] < groupRoom(class, group) {
+			taken[group]++
+			calls = append(calls, call)
+		}
+	}
+	return calls
+}
+
+// groupRoom returns how many calls of a concurrency group may run at the same time.
+func groupRoom(class *mobulav1.Options, group string) int {
+	return int(cmp.Or(class.GetConcurrencyGroups()[group], class.GetMaxConcurrency(), 1))
 }
 
 // hasTurn reports whether it is the turn of a task that a worker has.
@@ -198,9 +215,12 @@ func hasTurn(t *task) bool {
 // hasRoomInActor reports whether the earlier calls of an actor leave room for a call in its concurrency group.
 func hasRoomInActor(t *task) bool {
 	class, group, calls := t.actor().tmpl.options, t.tmpl.options.GetConcurrencyGroup(), t.Actor().InFlight()
-	room := int(cmp.Or(class.GetConcurrencyGroups()[group], class.GetMaxConcurrency(), 1))
+	room := groupRoom(class, group)
 	if len(calls) <= room {
 		return true
+	}
+	if len(class.GetConcurrencyGroups()) == 0 && len(calls) < 2*room { // The waiting calls are fewer to search.
+		return !slices.Contains(calls[room:], &t.Task)
 	}
 	for _, call := range calls {
 		if room == 0 || call == &t.Task {

@@ -115,7 +115,7 @@ func (ls *lister) Status(ctx context.Context) (*mobulav1.GetStatusResponse, erro
 	r.Workers = &mobulav1.WorkerCounts{
 		Starting: uint32(sched.Starting), Idle: uint32(sched.Idle), Busy: uint32(max(0, sched.Workers-sched.Starting-sched.Idle)),
 	}
-	r.Tasks = &mobulav1.TaskCounts{Running: countBegun(ls.running)}
+	r.Tasks = &mobulav1.TaskCounts{Running: countBegun(ls.running, ls.workers)}
 	r.Tasks.Queued = uint64(ls.running.count()) - r.Tasks.Running
 	for _, c := range sched.Classes {
 		r.Tasks.Queued += uint64(c.Queued)
@@ -129,9 +129,16 @@ func (ls *lister) Status(ctx context.Context) (*mobulav1.GetStatusResponse, erro
 }
 
 // countBegun returns how many of the tasks in workers do not wait for their turn.
-func countBegun(running *runningTasks) (count uint64) {
+func countBegun(running *runningTasks, workers *workerTable) (count uint64) {
+	for w := range workers.values() {
+		for t := range w.begunTasks {
+			if t.Spec.Kind == lifecycle.Call {
+				count++
+			}
+		}
+	}
 	for _, slot := range running.slots() {
-		if t := slot.task; t != nil && (t.worker() == nil || hasTurn(t)) {
+		if t := slot.task; t != nil && (t.worker() == nil || t.Spec.Kind != lifecycle.Call && hasTurn(t)) {
 			count++
 		}
 	}

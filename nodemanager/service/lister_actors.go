@@ -87,11 +87,10 @@ func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 		CallSite: a.creation.from.callSite(a.creation.first.CallSite), Labels: a.tmpl.options.GetLabels(),
 		Resources: a.tmpl.resources(), RuntimeEnv: a.tmpl.options.GetRuntimeEnv(),
 	}
-	for _, call := range a.InFlight() {
-		if t := taskBehind(call); t.worker() != nil && !hasTurn(t) {
-			row.RunningCalls--
-			row.WaitingCalls++
-		}
+	if calls := a.InFlight(); len(calls) > 0 && taskBehind(calls[0]).worker() != nil {
+		waiting := uint64(len(calls) - len(callsWithRoom(&a.Actor)))
+		row.RunningCalls -= waiting
+		row.WaitingCalls += waiting
 	}
 	if g := a.tmpl.group; g != nil {
 		row.PlacementGroupId = bytes.Clone(g.id[:])

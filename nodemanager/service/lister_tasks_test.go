@@ -66,6 +66,24 @@ func TestACallThatWaitsForItsTurnIsQueuedOnEveryNode(t *testing.T) {
 	}
 }
 
+func TestOnlyTheCallsBeyondTheConcurrencyAreQueued(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver()
+	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { o.MaxConcurrency = 3 })))
+	k := w.worker()
+	k.done(k.executes(actor), "made")
+	method := d.template(aMethod)
+	var calls []call
+	for range 7 {
+		c := d.submit(method, on(actor))
+		k.executes(c)
+		calls = append(calls, c)
+		running := min(3, len(calls))
+		w.awaitStates(calls[:running], calls[running:])
+	}
+}
+
 func TestACallWaitsOnlyForItsOwnConcurrencyGroup(t *testing.T) {
 	t.Parallel()
 	w := open(t)
