@@ -133,6 +133,16 @@ func TestTheNumberOfRecordsIsBounded(t *testing.T) {
 	}
 }
 
+func TestAFormerOwnerWithAnOldRecordLeavesTheTokenOfARunningAttempt(t *testing.T) {
+	t.Parallel()
+	s, _ := newService(t) // It has no tokens, so a revocation would panic.
+	placed := submission.Placed{Supervisor: submission.Supervisor{Token: "token"}}
+	old, _ := submission.New(submission.Request{SubmissionID: "a", CPUs: 1}, "UID", s.self, 1).Apply(placed)
+	if failed, err := s.failIfLost(t.Context(), submission.Stored{Record: old}, nil); failed || err != nil {
+		t.Errorf("got %v, %v", failed, err)
+	}
+}
+
 type memoryLog struct{ strings.Builder }
 
 func (*memoryLog) Close() error { return nil }

@@ -37,7 +37,8 @@ func (s *service) failLost(ctx context.Context, all ...submission.Stored) (chang
 func (s *service) failIfLost(ctx context.Context, stored submission.Stored, nodes map[string]*mobulav1.NodeRecord) (bool, error) {
 	lost := submission.Aborted{AtMS: time.Now().UnixMilli(), Type: submission.SupervisorDied, Permanent: true}
 	switch {
-	case stored.Owner == s.self && stored.Takeovers == 0: // If the run has finished meanwhile, the record ignores the event.
+	case stored.Owner == s.self && stored.Takeovers == 0 && stored.Supervisor == nil:
+		// If the run has finished or was taken over meanwhile, the record ignores the event. A supervisor would lose its token all the same.
 		lost.Type, lost.Message = submission.StartFailure, "The job was not started, because the control plane did not confirm its record in time."
 	case !s.isLost(stored.Owner, nodes):
 		return false, nil
