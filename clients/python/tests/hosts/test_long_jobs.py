@@ -122,13 +122,21 @@ def test_two_attempts_never_run_at_once(hosts, seed, flags):
     submit_locking(hosts, cluster.servers[seed % 3], f"--max-retries 9 {flags}")
     faults = [("runner", "cable"), ("runner", "power"), ("owner", "cable"), *([("owner", "power")] if flags else [])]
     chance.shuffle(faults)
+    starts = hosts.shared / "starts"
+
+    def await_start() -> tuple[Host, Host]:
+        """An attempt counts as running before its script has written anything."""
+        found = await_attempt(cluster, attempt)
+        wait(lambda: starts.exists() and str(attempt) in starts.read_text().split(), f"the line of attempt {attempt}")
+        return found
+
     if flags:
-        with separated(*await_attempt(cluster, attempt)):
+        with separated(*await_start()):
             attempt += 1
             await_attempt(cluster, attempt)
     for role, fault in faults:
         print(f"In attempt {attempt}, the {role} loses its {fault}.")
-        owner, runner = await_attempt(cluster, attempt)
+        owner, runner = await_start()
         victim = owner if role == "owner" else runner
         with cluster.without(victim, fault):
             attempt += victim is runner
@@ -136,7 +144,7 @@ def test_two_attempts_never_run_at_once(hosts, seed, flags):
             await_takeover(cluster, victim)
     (hosts.shared / "finish").touch()
     assert cluster.finish()["attempt"] == attempt
-    assert (hosts.shared / "starts").read_text().split() == [str(n + 1) for n in range(attempt)]
+    assert starts.read_text().split() == [str(n + 1) for n in range(attempt)]
 
 
 def test_an_owner_that_returns_within_its_lease_leaves_the_submission_to_its_successor(hosts):
