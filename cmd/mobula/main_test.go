@@ -266,7 +266,7 @@ var masks = []struct {
 	{regexp.MustCompile(`Port 8265 is taken.*\n`), ""}, // by the nodes of other tests
 	{regexp.MustCompile(`anonymous-[0-9a-f]{12}`), "anonymous-ID"},
 	{regexp.MustCompile(`\S+_test\.go:\d+`), "SOURCE"},
-	{regexp.MustCompile(`\b\d+m\d+(\.\d+)?s|\b\d+(\.\d+)?[mµn]?s\b`), "AGE"},
+	{regexp.MustCompile(`\b\d+m(\d\d|[1-9]|\d+\.\d+)s|\b\d+(\.\d+)?[mµn]?s\b`), "AGE"},
 	{regexp.MustCompile(`\b(process|pid|driver|worker|epoch) \d+`), "$1 N"},
 	{regexp.MustCompile(`\b\S+ [KM]?i?B (resident|mapped|of 256)`), "SIZE $1"},
 	{regexp.MustCompile(`\b[1-9]\d* B\b|\b\d\.\d KiB`), "SIZE"}, // of errors, in which there are paths
