@@ -7,10 +7,12 @@ import os
 import resource
 import socket
 import sys
+import weakref
 from typing import Any
 
 import pytest
 
+import mobula
 from mobula._program import default_node
 from mobula._session.process import raise_file_limit
 from mobula._session.store import PAGE, WritableSegment
@@ -44,6 +46,34 @@ def test_backing_a_file_leaves_the_blocks_of_other_threads_alone() -> None:
     segment.back(2 * PAGE - 1, PAGE)
     assert segment.memory == b"x" * PAGE + bytes(PAGE) + b"x" * 2 * PAGE
     assert os.fstat(segment.fd).st_nlink == 0
+
+
+def test_a_block_is_backed_although_another_thread_has_backed_a_later_block() -> None:
+    segment = WritableSegment(1, 4 * PAGE, sealed=False)
+    segment.memory[:] = b"x" * 4 * PAGE
+    segment.back(2 * PAGE, PAGE)
+    segment.back(PAGE, 0)
+    assert segment.memory == bytes(2 * PAGE) + b"x" * 2 * PAGE
+
+
+@pytest.mark.usefixtures("node")
+def test_a_value_that_does_not_fit_releases_its_segment(monkeypatch: pytest.MonkeyPatch) -> None:
+    mappings, real = [], WritableSegment.back
+
+    def back(segment: WritableSegment, end: int, block: int) -> None:
+        mappings.append(weakref.ref(segment.mapping))
+        with open("/dev/full", "wb") as full:
+            os.dup2(full.fileno(), segment.fd, inheritable=False)
+        segment.sealed = False
+        real(segment, end, block)
+
+    value = bytes(1 << 20)
+    with monkeypatch.context() as patch, pytest.raises(mobula.exceptions.ObjectStoreFullError) as kept:
+        patch.setattr(WritableSegment, "back", back)
+        mobula.put(value)
+    assert [mapping() for mapping in mappings] == [None]
+    assert "No space left" in str(kept.value)
+    assert mobula.get(mobula.put(value)) == value
 
 
 def test_the_file_limit_rises_if_the_system_allows_less_than_the_hard_limit(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,6 +21,7 @@ NOT_REMOTE = {
     "It expects init to return a server's address. A remote driver gets the gateway's address, because it can reach no other.": [
         "test_cluster_addresses.py::test_init_returns_that_address",
     ],
+    "It fills a segment, and a remote driver has none.": ["test_platform.py::test_a_value_that_does_not_fit_releases_its_segment"],
     "It limits the process whose pid the session reports, which is the relay.": ["test_util_state_logs.py::test_a_full_disk_stops_no_worker"],
     "It expects the watchdog to name a stopped node. A remote driver has no watchdog, because its relay reports a silent node.": [
         "test_interactive_programs.py::test_a_node_that_is_stopped_is_named_and_the_wait_goes_on",

@@ -136,6 +136,8 @@ class WritableSegment:
             zeros = memoryview(bytes(_STEP))
             while start < end:
                 start += os.pwrite(self.fd, zeros[: end - start], start)
+            if block > self.backed:
+                return  # an earlier block has no disk space yet, and its writer must still take that space
         self.backed = max(self.backed, end)
         # One large value fills the segment, so no other thread uses the descriptor.
         if self.backed == self.length and not self.extents.runs[0] and len(self.blocks) == 1:

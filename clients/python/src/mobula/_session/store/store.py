@@ -34,6 +34,8 @@ _READERS = 1000
 """When readers are tracked for this many objects, the entries of objects that are gone are removed."""
 _READERS_OF_ONE = 16
 """When one object has this many readers, the readers that are gone are removed."""
+_MEMORY_FULL = "the machine has no memory", "free some of the machine's memory"
+_DISK_FULL = "the temporary directory has no room", "free some disk space, set TMPDIR to another directory"
 _NO_ROOM = (
     "this process has too many open files or mappings to map the shared memory that has the value. Close files, or raise the limit "
     "(`ulimit -n`) before the program starts, and create the value again"
@@ -163,12 +165,16 @@ class Store:
                 self._free(*claim.place)
             if not isinstance(e, OSError) or interrupts(e):
                 raise
+            segment = claim.place = e.__traceback__ = None  # the exception must not keep the segment's space
+            with self._session.lock:
+                self._trim(0, _IDLE_SECONDS)
+            problem, remedy = _DISK_FULL if self._session.portable else _MEMORY_FULL
             raise StoreFull(
                 value_pb2.ErrorValue(
                     kind=value_pb2.ERROR_KIND_STORE_FULL,
-                    message=f"the machine has no memory for a value of {size:,} bytes: {e.strerror}",
+                    message=f"{problem} for a value of {size:,} bytes: {e.strerror}",
                     execution=value_pb2.EXECUTION_NOT_EXECUTED,
-                    hint="free some of the machine's memory, or start the node with a smaller store",
+                    hint=f"{remedy}, or start the node with a smaller store",
                 ).SerializeToString()
             ) from e
 
