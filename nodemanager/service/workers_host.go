@@ -102,6 +102,7 @@ func withMissingDirectory(t *task, e *mobulav1.ErrorValue) *mobulav1.ErrorValue 
 		return e
 	}
 	e = proto.CloneOf(e)
+	e.Message = "the directory " + dir + " is missing: " + e.GetMessage() // The record of a dead actor has no hint.
 	e.Hint = missingDirectoryHint + dir + ", from which the actor was created. If the actor needs files from there, create it again from the " +
 		"current release, and keep a release's directory while its actors live"
 	return e

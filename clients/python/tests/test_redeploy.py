@@ -119,6 +119,7 @@ def test_a_service_and_its_actor_are_replaced(binary: str, tmp_path: Path, kind:
             with pytest.raises(ActorDiedError, match=f"does not have the directory {second.parent}"):
                 eventually(answer)
             eventually(lambda: not mobula.list_named_actors())
+            assert f"{second.parent} is missing" in str(state.get_actor(model._actor_id.hex()).death_cause)
 
 
 CLASS = """
