@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"slices"
+	"sort"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -17,7 +18,8 @@ type Caller struct{ Origin, Session uint32 }
 // calls holds the pending calls of an actor. Each caller has one queue, in which its calls wait in order until their arguments are
 // ready.
 type calls struct {
-	front    queue    // calls to retry, in their original order; they are sent before all others
+	repeated queue    // reconstructions, sorted by Extra.LineageOrder; they are sent before all others
+	front    queue    // calls to retry, in their original order; they are sent before the callers' queues
 	queues   []*queue // one per caller, in the order of the callers' first calls
 	byCaller map[Caller]*queue
 	waiting  int     // number of calls in all queues
@@ -26,6 +28,9 @@ type calls struct {
 	next     int     // position of the round robin in queues
 	pruneAt  int     // the number of queues at which the empty ones are deleted
 }
+
+// allQueues returns the queues in the order of their priority.
+func (c *calls) allQueues() []*queue { return append([]*queue{&c.repeated, &c.front}, c.queues...) }
 
 // Waiting returns the number of queued and paused calls.
 func (c *calls) Waiting() int { return c.waiting + len(c.paused) }
@@ -36,7 +41,7 @@ func (c *calls) InFlight() []*Task { return c.inFlight }
 // HasQueued reports whether calls of a caller, or retried calls of any caller, wait to be sent.
 func (c *calls) HasQueued(caller Caller) bool {
 	q := c.byCaller[caller]
-	return q != nil && !q.empty() || !c.front.empty()
+	return q != nil && !q.empty() || !c.front.empty() || !c.repeated.empty()
 }
 
 // Capacity returns how many calls the actor may run at the same time.
@@ -47,7 +52,7 @@ func (a *Actor) Running() []*Task { return a.inFlight[:min(len(a.inFlight), a.cl
 
 // FirstWaiting returns a call at the head of a queue, or nil. It prefers the calls that are retried.
 func (c *calls) FirstWaiting() *Task {
-	for _, q := range append([]*queue{&c.front}, c.queues...) {
+	for _, q := range c.allQueues() {
 		for _, t := range q.tasks[q.head:min(len(q.tasks), q.head+Window)] { // The queue may begin with many calls that were stopped.
 			if t != nil && t.phase != done {
 				return t
@@ -166,7 +171,7 @@ func (l *Machine) Call(a *Actor, caller Caller, t *Task, now int64) bool {
 }
 
 // ResubmitCalls queues calls again whose results were lost. They had finished before all queued calls, so they are sent first if their
-// arguments are ready. The actor must not be dead.
+// arguments are ready. Each call needs its Extra.LineageOrder. The actor must not be dead.
 func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 	l.now = now
 	for _, t := range again {
@@ -175,10 +180,43 @@ func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 		if t.missing == 0 {
 			t.Ready = now
 		}
+		a.queueRepeated(t)
 	}
 	a.waiting += len(again)
-	a.front = queue{tasks: append(again, a.front.tasks[a.front.head:]...)}
 	l.sendCalls(a)
+}
+
+// reconstructs reports whether a call came from ResubmitCalls.
+func (t *Task) reconstructs() bool { return t.Extra != nil && t.Extra.LineageOrder != 0 }
+
+// queueRepeated queues a reconstruction. Results can be lost in any order, but a call of a serial actor needs only calls that finished
+// before it. So in a sorted queue, no call waits behind a call that needs its result.
+func (a *Actor) queueRepeated(t *Task) {
+	q := &a.repeated
+	q.push(t)
+	if a.outOfOrder(q) {
+		return
+	}
+	tasks := q.tasks[q.head:]
+	at := sort.Search(len(tasks)-1, func(i int) bool { return tasks[i] != nil && tasks[i].Extra.LineageOrder > t.Extra.LineageOrder })
+	copy(tasks[at+1:], tasks[at:])
+	tasks[at] = t
+}
+
+// outOfOrder reports whether the calls in a queue may pass those that wait for arguments. The reconstructions of a concurrent actor must
+// be able to, because a call may have finished before the stream that gave it an argument.
+func (a *Actor) outOfOrder(q *queue) bool {
+	return a.class.OutOfOrder || q == &a.repeated && a.class.Capacity > 1
+}
+
+// requeueRepeated queues the reconstructions among calls that must be sent again, and returns the other calls.
+func (a *Actor) requeueRepeated(again []*Task) []*Task {
+	for _, t := range again {
+		if t.reconstructs() {
+			a.queueRepeated(t)
+		}
+	}
+	return slices.DeleteFunc(again, (*Task).reconstructs)
 }
 
 // postponeCall returns a call that its executor has not received to the front of its caller's queue, together with that caller's later
@@ -195,6 +233,7 @@ func (l *Machine) postponeCall(t *Task, callerOf func(*Task) Caller) {
 		return true
 	})
 	a.waiting += len(back)
+	back = a.requeueRepeated(back)
 	a.front = queue{tasks: slices.DeleteFunc(a.front.tasks[a.front.head:], func(other *Task) bool {
 		if other == nil || other.phase == done || callerOf(other) != caller {
 			return false
@@ -244,7 +283,10 @@ func (l *Machine) sendCalls(a *Actor) {
 	}
 	window := max(Window, a.class.Capacity)
 	for progress := true; progress && a.waiting > 0 && len(a.inFlight) < window; {
-		progress = l.sendFromQueue(a, &a.front, window)
+		progress = l.sendFromQueue(a, &a.repeated, window) || l.sendFromQueue(a, &a.front, window)
+		if progress {
+			continue // These queues do not take turns with the callers, whose later calls would overtake them.
+		}
 		for range a.queues {
 			if len(a.inFlight) >= window {
 				return
@@ -265,7 +307,7 @@ const callsPerTurn = 64
 func (l *Machine) sendFromQueue(a *Actor, q *queue, window int) bool {
 	progress := false
 	for range callsPerTurn {
-		at := q.ready(a.class.OutOfOrder)
+		at := q.ready(a.outOfOrder(q))
 		if at < 0 || len(a.inFlight) >= window {
 			return progress
 		}
@@ -309,7 +351,7 @@ func (l *Machine) failCalls(a *Actor) {
 		}
 		l.fail(t, a.DeathError(execution))
 	}
-	for _, q := range append([]*queue{&c.front, {tasks: c.paused}}, c.queues...) {
+	for _, q := range append([]*queue{{tasks: c.paused}}, c.allQueues()...) {
 		for _, t := range q.tasks[q.head:] {
 			if t != nil && t.phase != done {
 				l.fail(t, a.DeathError(mobulav1.Execution_EXECUTION_NOT_EXECUTED))
@@ -343,7 +385,7 @@ func (l *Machine) interruptCalls(a *Actor, cause *mobulav1.ErrorValue) {
 		again = append(again, t)
 	}
 	a.waiting += len(again)
-	a.front = queue{tasks: append(again, a.front.tasks[a.front.head:]...)}
+	a.front = queue{tasks: append(a.requeueRepeated(again), a.front.tasks[a.front.head:]...)}
 }
 
 // without removes v from a list. It is fastest when v is the first element, which is the usual case.

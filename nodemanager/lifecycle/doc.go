@@ -37,5 +37,6 @@
 // A kill that allows a restart counts as the death of the process, also while the constructor runs.
 //
 // An actor has one queue per caller. Calls wait there in the caller's order until their arguments are ready. Calls that were running
-// when the actor died, and that may be retried, are sent before all others.
+// when the actor died, and that may be retried, are sent before those. Calls that reconstruct lost results have a queue of their own,
+// which is served first.
 package lifecycle

@@ -33,7 +33,7 @@ func (l *Machine) TransferCalls(a, next *Actor, retries int32, cause *mobulav1.E
 	l.now = now
 	a.state, a.death = Dead, cause
 	next.calls, a.calls = a.calls, calls{}
-	for _, q := range append([]*queue{&next.front}, next.queues...) {
+	for _, q := range next.allQueues() {
 		for _, t := range q.tasks[q.head:] {
 			if t != nil && t.phase != done {
 				if t.actor = next; t.Spec.InheritRetries {

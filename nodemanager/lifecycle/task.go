@@ -101,12 +101,14 @@ type Extra struct {
 	Stream *Stream
 	// UncountedRestarts is set for a creation task. It is how many of the actor's restarts were caused by draining nodes.
 	UncountedRestarts uint32
-	stopped           *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
-	suspected         int32                // see attempts
-	oomKills          int32
-	pause             pauseState
-	forced            bool // the task was stopped by force
-	begun             bool // an earlier executor may have started the task, although that was not counted as an attempt
+	// LineageOrder is set for a call that reconstructs lost results. It sorts such calls in the order in which they first finished, from 1.
+	LineageOrder uint64
+	stopped      *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
+	suspected    int32                // see attempts
+	oomKills     int32
+	pause        pauseState
+	forced       bool // the task was stopped by force
+	begun        bool // an earlier executor may have started the task, although that was not counted as an attempt
 }
 
 // extra returns the task's Extra, and allocates it if necessary.
@@ -418,7 +420,11 @@ func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 func (l *Machine) queueRetry(t *Task) {
 	t.Ready = l.now
 	if t.Spec.Kind == Call {
-		t.actor.front.push(t)
+		if t.reconstructs() {
+			t.actor.queueRepeated(t)
+		} else {
+			t.actor.front.push(t)
+		}
 		t.actor.waiting++
 		l.sendCalls(t.actor)
 		return

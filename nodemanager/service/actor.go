@@ -90,15 +90,15 @@ func actorOf(a *lifecycle.Actor) *actor {
 // caller identifies a session to the lifecycle machine.
 func (s *session) caller() lifecycle.Caller { return lifecycle.Caller{Session: uint32(s.id)} }
 
-// caller returns the caller of a call whose spec is m. Reconstructions have a caller of their own, because the later calls of the original
-// caller may wait for their results.
+// caller returns the caller of a call whose spec is m. The reconstructions of one event have a caller of their own. Calls of the
+// original caller and reconstructions of earlier events may already wait for their results on the actor's node.
 func (t *task) caller(m *mobulav1.Submit) lifecycle.Caller {
 	c := t.from.caller()
 	if t.from.link != nil {
 		c.Origin = m.GetCaller()
 	}
 	if t.original() != t {
-		c.Origin = ^c.Origin
+		c.Origin = ^c.Origin ^ uint32(t.submitted)
 	}
 	return c
 }

@@ -163,6 +163,7 @@ func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 		if len(calls[a]) == 0 {
 			actors = append(actors, a)
 		}
+		run.extend().LineageOrder = t.recovery().Order()
 		calls[a] = append(calls[a], run)
 	}
 	for _, a := range actors {

@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -125,4 +126,18 @@ func TestLostResultsOfADeadActorAreReconstructedByAReplacement(t *testing.T) {
 	d.goodbye()
 	here.quiescent()
 	there.quiescent()
+}
+
+func TestOnlyCallsThatAreReconstructedTogetherWaitForEachOtherOnTheActorsNode(t *testing.T) {
+	t.Parallel()
+	original := &task{from: new(session)}
+	callerAt := func(submitted int64) uint32 {
+		run := &task{from: original.from, submitted: submitted}
+		run.extend().recovery = &reconstruction.Task{Record: original}
+		return callerNumber(run.caller(nil))
+	}
+	own, first, together, later := callerNumber(original.caller(nil)), callerAt(1000), callerAt(1000), callerAt(2000)
+	if first != together || first == later || first == own {
+		t.Errorf("the callers are %d, %d and %d, and the original caller is %d", first, together, later, own)
+	}
 }
