@@ -61,6 +61,11 @@ def test_the_dashboard_serves_its_page_and_its_api() -> None:
     assert done.returncode == 0, done.stderr
 
 
+def test_the_benchmark_reports_no_memory_that_it_cannot_measure() -> None:
+    done = run(sys.executable, "-m", "mobula.bench", "--only", "PSS")
+    assert (done.returncode, done.stdout) == (0, "") and "needs Linux" in done.stderr, done.stderr
+
+
 def test_doctor_says_that_a_node_serves_one_machine() -> None:
     assert "serves one machine" in " ".join(run(BINARY, "doctor").stdout.split())
 

@@ -359,6 +359,9 @@ def _run(module: str, wanted: Callable[[str], bool], pause_s: float, report: Cal
         if program == "first_put" and not has_numpy:
             print(f"{', '.join(names)}: left out, they need numpy", file=sys.stderr)
             continue
+        if program == "idle_node" and not os.path.exists("/proc/meminfo"):
+            print(f"{', '.join(names)}: left out, it needs Linux", file=sys.stderr)
+            continue
         for line in _measure_program(module, names, program, rounds):
             report(line)
     ray = importlib.import_module(module)
