@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -66,7 +67,7 @@ func leftover(s *mobulav1.GetStatusResponse) string {
 	return left
 }
 
-// CheckEmpty waits until a node has nothing of its sessions any more but the sessions. prepare, which may be nil, runs before each look.
+// CheckEmpty waits until a node has nothing of its sessions any more but the sessions. prepare, which may be nil, runs repeatedly meanwhile.
 func CheckEmpty(t *testing.T, address string, prepare func()) {
 	t.Helper()
 	var left string
@@ -74,8 +75,11 @@ func CheckEmpty(t *testing.T, address string, prepare func()) {
 		if prepare != nil {
 			prepare()
 		}
-		left = leftover(Status(t, address))
-		return left == ""
+		// Releases are batched, so the node still has the objects that prepare has just used.
+		return wait.Within(100 * time.Millisecond).Poll(func() bool {
+			left = leftover(Status(t, address))
+			return left == ""
+		})
 	}) {
 		t.Errorf("the node still has%s", left)
 	}
