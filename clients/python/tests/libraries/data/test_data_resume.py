@@ -20,6 +20,7 @@ from support.s3 import SECRET, USER, s3_server
 
 import mobula
 from mobula import data
+from mobula.data._resume import portions
 from mobula.data._resume.ids import KeySet, from_bytes
 from mobula.data.checkpoint import (
     CheckpointConfig,
@@ -226,6 +227,21 @@ def test_without_a_batch_size_each_block_is_one_batch(job):
     ds = job.checkpointed(data.read_parquet(job.folder / "in", override_num_blocks=2))
     ds.map_batches(lambda batch: {"id": [len(batch["id"])]}, batch_size=None).write_parquet(job.out)
     assert job.column() == [ROWS, ROWS]
+
+
+def test_the_written_ids_are_freed_once_their_rows_are_skipped(job, monkeypatch):
+    job.interrupt(job.run)
+    kept, unwritten = [], portions.unwritten
+
+    def watched(run, read, id_column, written, rows):
+        kept.append(len(written))
+        for each in unwritten(run, read, id_column, written, rows):
+            kept.append(len(written))
+            yield each
+
+    monkeypatch.setattr(portions, "unwritten", watched)
+    job.run()
+    assert (kept, job.column()) == ([4, 0], list(range(ROWS)))
 
 
 def test_a_change_is_an_error_that_names_it(job):

@@ -77,6 +77,10 @@ class KeySet:
     def __len__(self) -> int:
         return len(self._words[0])
 
+    def clear(self) -> None:
+        """Removes all keys, and frees their memory."""
+        self._words = [np.empty(0, _INTEGER_TYPE)]
+
     def repeated(self) -> KeySet:
         """Returns the keys that were given more than once."""
         ties = np.flatnonzero(self._words[0][1:] == self._words[0][:-1])

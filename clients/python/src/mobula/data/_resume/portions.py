@@ -100,29 +100,36 @@ def check_ids(run: Run, read: Read, id_column: str, written: KeySet) -> int:
         blocks = _scan(run, read, id_column, _ids)
         examples = (block[id_column][int(at)].as_py() for block in blocks for at in np.flatnonzero(repeated.contains(ids.keys_of(id_column, block))))
         raise InvalidCheckpointingConfig(f"the id column {id_column!r} must be unique, but several rows have the id {next(examples, None)!r}")
-    _check_all_found(found, written)
+    _check_all_found(found, len(written))
     return len(keys)
 
 
-def _check_all_found(found: int, written: KeySet) -> None:
-    if found != len(written):
+def _check_all_found(found: int, written: int) -> None:
+    if found != written:
         raise CheckpointMismatchError(
-            f"the input has changed: {len(written):,} rows are written, but {found:,} rows of the input have their ids. "
+            f"the input has changed: {written:,} rows are written, but {found:,} rows of the input have their ids. "
             "Restore the input, or start again with a new checkpoint_path and a new destination"
         )
 
 
 def unwritten(run: Run, read: Read, id_column: str, written: KeySet, rows: int) -> Iterator[tuple[int, Array, Part]]:
-    """Yields each range of rows that are not written: the number of its first row, its keys and its rows. The input must have so many rows."""
+    """Yields each range of rows that are not written: the number of its first row, its keys and its rows.
+
+    The input must have ``rows`` rows, and must have passed `check_ids`. Its ids are then unique, so ``written`` is cleared as soon as all
+    its rows have been found. That is usually before the later stages need their memory.
+    """
+    written_rows = len(written)
     parts, first_row, found = _read(run, read.name, read, partial(_keys_and_rows, id_column)), 0, 0
     for key_part, part in zip(parts, parts, strict=True):
         keys = ids.from_block(key_part.load())
         is_written = written.contains(keys)
         found += int(is_written.sum())
+        if found == written_rows:
+            written.clear()
         for start, stop in np.flatnonzero(np.diff(is_written, prepend=True, append=True)).reshape(-1, 2).tolist():
             yield first_row + start, keys[start:stop], part.slice(start, stop)
         first_row += part.rows
-    _check_all_found(found, written)
+    _check_all_found(found, written_rows)
     if first_row != rows:
         raise CheckpointMismatchError(f"the input has changed: it had {rows:,} rows when its ids were checked, and now it has {first_row:,}")
 
