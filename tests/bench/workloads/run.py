@@ -141,6 +141,8 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.rounds, options.slow_rounds) < 1:
         parser.error("each system needs at least one round")
+    if options.ray_python:
+        SYSTEMS["ray"] = "Ray"  # That Python may have another version.
     systems = options.on or (README_SYSTEMS if options.readme else DEFAULT_SYSTEMS)
     workloads = options.only or (README_WORKLOADS if options.readme else [*WORKLOADS, *SWEEPS])
     results = measure_all(systems, workloads, options)
