@@ -18,19 +18,21 @@ type Caller struct{ Origin, Session uint32 }
 // calls holds the pending calls of an actor. Each caller has one queue, in which its calls wait in order until their arguments are
 // ready.
 type calls struct {
-	repeated queue    // reconstructions, sorted by Extra.LineageOrder; they are sent before all others
-	front    queue    // calls to retry, in their original order; they are sent before the callers' queues
-	queues   []*queue // one per caller, in the order of the callers' first calls
-	byCaller map[Caller]*queue
-	waiting  int     // number of calls in all queues
-	inFlight []*Task // calls at the executor, oldest first
-	paused   []*Task // calls that wait for their retry, in the order of their failures
-	next     int     // position of the round robin in queues
-	pruneAt  int     // the number of queues at which the empty ones are deleted
+	reconstructions queue    // sorted by Extra.LineageOrder; they are sent before all others
+	front           queue    // calls to retry, in their original order; they are sent before the callers' queues
+	queues          []*queue // one per caller, in the order of the callers' first calls
+	byCaller        map[Caller]*queue
+	waiting         int     // number of calls in all queues
+	inFlight        []*Task // calls at the executor, oldest first
+	paused          []*Task // calls that wait for their retry, in the order of their failures
+	next            int     // position of the round robin in queues
+	pruneAt         int     // the number of queues at which the empty ones are deleted
 }
 
 // allQueues returns the queues in the order of their priority.
-func (c *calls) allQueues() []*queue { return append([]*queue{&c.repeated, &c.front}, c.queues...) }
+func (c *calls) allQueues() []*queue {
+	return append([]*queue{&c.reconstructions, &c.front}, c.queues...)
+}
 
 // Waiting returns the number of queued and paused calls.
 func (c *calls) Waiting() int { return c.waiting + len(c.paused) }
@@ -41,7 +43,7 @@ func (c *calls) InFlight() []*Task { return c.inFlight }
 // HasQueued reports whether calls of a caller, or retried calls of any caller, wait to be sent.
 func (c *calls) HasQueued(caller Caller) bool {
 	q := c.byCaller[caller]
-	return q != nil && !q.empty() || !c.front.empty() || !c.repeated.empty()
+	return q != nil && !q.empty() || !c.front.empty() || !c.reconstructions.empty()
 }
 
 // Capacity returns how many calls the actor may run at the same time.
@@ -180,7 +182,7 @@ func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 		if t.missing == 0 {
 			t.Ready = now
 		}
-		a.queueRepeated(t)
+		a.queueReconstruction(t)
 	}
 	a.waiting += len(again)
 	l.sendCalls(a)
@@ -189,10 +191,10 @@ func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 // reconstructs reports whether a call came from ResubmitCalls.
 func (t *Task) reconstructs() bool { return t.Extra != nil && t.Extra.LineageOrder != 0 }
 
-// queueRepeated queues a reconstruction. Results can be lost in any order, but a call of a serial actor needs only calls that finished
+// queueReconstruction queues a reconstruction. Results can be lost in any order, but a call of a serial actor needs only calls that finished
 // before it. So in a sorted queue, no call waits behind a call that needs its result.
-func (a *Actor) queueRepeated(t *Task) {
-	q := &a.repeated
+func (a *Actor) queueReconstruction(t *Task) {
+	q := &a.reconstructions
 	q.push(t)
 	if a.outOfOrder(q) {
 		return
@@ -206,14 +208,14 @@ func (a *Actor) queueRepeated(t *Task) {
 // outOfOrder reports whether the calls in a queue may pass those that wait for arguments. The reconstructions of a concurrent actor must
 // be able to, because a call may have finished before the stream that gave it an argument.
 func (a *Actor) outOfOrder(q *queue) bool {
-	return a.class.OutOfOrder || q == &a.repeated && a.class.Capacity > 1
+	return a.class.OutOfOrder || q == &a.reconstructions && a.class.Capacity > 1
 }
 
-// requeueRepeated queues the reconstructions among calls that must be sent again, and returns the other calls.
-func (a *Actor) requeueRepeated(again []*Task) []*Task {
+// requeueReconstructions queues the reconstructions among calls that must be sent again, and returns the other calls.
+func (a *Actor) requeueReconstructions(again []*Task) []*Task {
 	for _, t := range again {
 		if t.reconstructs() {
-			a.queueRepeated(t)
+			a.queueReconstruction(t)
 		}
 	}
 	return slices.DeleteFunc(again, (*Task).reconstructs)
@@ -233,7 +235,7 @@ func (l *Machine) postponeCall(t *Task, callerOf func(*Task) Caller) {
 		return true
 	})
 	a.waiting += len(back)
-	back = a.requeueRepeated(back)
+	back = a.requeueReconstructions(back)
 	a.front = queue{tasks: slices.DeleteFunc(a.front.tasks[a.front.head:], func(other *Task) bool {
 		if other == nil || other.phase == done || callerOf(other) != caller {
 			return false
@@ -283,7 +285,7 @@ func (l *Machine) sendCalls(a *Actor) {
 	}
 	window := max(Window, a.class.Capacity)
 	for progress := true; progress && a.waiting > 0 && len(a.inFlight) < window; {
-		progress = l.sendFromQueue(a, &a.repeated, window) || l.sendFromQueue(a, &a.front, window)
+		progress = l.sendFromQueue(a, &a.reconstructions, window) || l.sendFromQueue(a, &a.front, window)
 		if progress {
 			continue // These queues do not take turns with the callers, whose later calls would overtake them.
 		}
@@ -385,7 +387,7 @@ func (l *Machine) interruptCalls(a *Actor, cause *mobulav1.ErrorValue) {
 		again = append(again, t)
 	}
 	a.waiting += len(again)
-	a.front = queue{tasks: append(a.requeueRepeated(again), a.front.tasks[a.front.head:]...)}
+	a.front = queue{tasks: append(a.requeueReconstructions(again), a.front.tasks[a.front.head:]...)}
 }
 
 // without removes v from a list. It is fastest when v is the first element, which is the usual case.

@@ -421,7 +421,7 @@ func (l *Machine) queueRetry(t *Task) {
 	t.Ready = l.now
 	if t.Spec.Kind == Call {
 		if t.reconstructs() {
-			t.actor.queueRepeated(t)
+			t.actor.queueReconstruction(t)
 		} else {
 			t.actor.front.push(t)
 		}
