@@ -38,7 +38,8 @@ func (s *service) failIfLost(ctx context.Context, stored submission.Stored, node
 	lost := submission.Aborted{AtMS: time.Now().UnixMilli(), Type: submission.SupervisorDied, Permanent: true}
 	switch {
 	case stored.Owner == s.self && stored.Takeovers == 0 && stored.Supervisor == nil:
-		// If the run has finished or was taken over meanwhile, the record ignores the event. A supervisor would lose its token all the same.
+		// If the run has finished or was taken over meanwhile, the record ignores the event.
+		// Revoking a token cannot be ignored in that way, so this case excludes a run that has a supervisor.
 		lost.Type, lost.Message = submission.StartFailure, "The job was not started, because the control plane did not confirm its record in time."
 	case !s.isLost(stored.Owner, nodes):
 		return false, nil
