@@ -296,8 +296,7 @@ def test_a_run_fails_when_a_later_run_has_taken_over(job):
 
     with pytest.raises(CheckpointError, match="another run"):
         job.run(override_filesystem=Overtaken())
-    # A late task of the first run may keep its hidden folder from being deleted. Readers ignore that folder.
-    assert pq.read_table(job.out)["id"].to_pylist() == list(range(ROWS))
+    assert job.column() == list(range(ROWS))
 
 
 def test_a_write_begins_while_another_deletes_its_checkpoint_in_the_same_path(job):
