@@ -46,6 +46,14 @@ func (c *calls) HasQueued(caller Caller) bool {
 	return q != nil && !q.empty() || !c.front.empty() || !c.reconstructions.empty()
 }
 
+// HasQueuedFrom reports whether calls of a caller wait to be sent, including its retried calls.
+func (c *calls) HasQueuedFrom(caller Caller, callerOf func(*Task) Caller) bool {
+	if q := c.byCaller[caller]; q != nil && !q.empty() {
+		return true
+	}
+	return slices.ContainsFunc(c.front.tasks[c.front.head:], func(t *Task) bool { return t != nil && t.phase != done && callerOf(t) == caller })
+}
+
 // Capacity returns how many calls the actor may run at the same time.
 func (a *Actor) Capacity() int { return a.class.Capacity }
 

@@ -59,22 +59,6 @@ type actorLineage struct {
 	hasRecord bool // the actor has a lineage record
 }
 
-// actorRoute says where calls go that do not go to the actor itself.
-type actorRoute struct {
-	alias   *actor   // the actor that already had the name for which this actor asked
-	aliases []*actor // for a remote actor: the actors whose alias it is
-	// previous is the remote record through which local clients called the actor before its owner forwarded it to this node.
-	// It is kept until the last of those calls has finished.
-	previous *actor
-	// fence is set while the previous incarnation may still run on a lost peer. The next incarnation waits for it.
-	fence *linkFence
-}
-
-// usesPrevious reports whether calls that go through the previous record are unfinished.
-func (r *actorRoute) usesPrevious() bool {
-	return r.previous != nil && r.previous.Waiting()+len(r.previous.InFlight()) > 0
-}
-
 // actorOf returns the record of a lifecycle actor, or nil if a is nil.
 func actorOf(a *lifecycle.Actor) *actor {
 	if a == nil {

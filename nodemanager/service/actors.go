@@ -29,6 +29,7 @@ type actorTable struct {
 	loop      *eventLoop
 	recorder  *recorder.Recorder
 	jobs      *jobTable
+	answers   *answerPacer
 	objects   *objectTable
 	templates *templateTable
 	tasks     *taskTable
@@ -115,7 +116,7 @@ func (ab *actorTable) create(t *task) {
 	before := ab.byID[t.id()]
 	// Calls may wait on this node for the next incarnation of a lost node's actor. Only the driver's node starts that incarnation itself.
 	awaited := before != nil && before.Remote() && before.State() == lifecycle.Restarting && before.handle == t.object() && (t.from.link != nil || t.tmpl.job.driverLink != nil)
-	if before != nil && before.State() != lifecycle.Dead && !awaited && (t.from.link == nil || !before.Remote()) {
+	if before != nil && before.State() != lifecycle.Dead && !awaited && (t.from.link == nil && !t.HasRun() || !before.Remote()) {
 		ab.tasks.fail(t, t.invalid("a live actor has the same id as the task"))
 		return
 	}
@@ -173,8 +174,8 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		a, handle = placeholder, placeholder.handle
 	} else if a == nil && handle != nil {
 		a = ab.remoteActors.add(aid, handle, t.tmpl.frame.GetClass())
-	} else if a != nil && a.route.previous != nil && s.link == nil {
-		a = ab.callTarget(a)
+	} else if a != nil && a.route.previous != nil {
+		a = ab.callTarget(a, t.caller(m))
 	}
 	switch {
 	case handle == nil:
@@ -195,17 +196,6 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		ab.dir.Retain(a.handle) // A call holds the actor until the call has finished.
 	}
 	ab.loop.applyLifecycleEffects()
-}
-
-// callTarget returns the record on which to queue a call of an actor that its owner has forwarded to this node. Calls that began through the
-// owner's node keep that route until all of them have finished, to preserve their order.
-func (ab *actorTable) callTarget(a *actor) *actor {
-	if a.route.usesPrevious() {
-		return a.route.previous
-	}
-	ab.lifecycle.RemoteActorReleased(&a.route.previous.Actor)
-	a.route.previous = nil
-	return a
 }
 
 // releaseHandle drops the node's hold on a detached actor.
@@ -234,8 +224,7 @@ func (ab *actorTable) remove(aid id.Actor, a *actor) {
 // handleDropped is called when no handle of an actor and no call to it is left.
 func (ab *actorTable) handleDropped(a *actor) {
 	if a != nil && a.route.previous != nil {
-		ab.lifecycle.RemoteActorReleased(&a.route.previous.Actor)
-		a.route.previous = nil
+		ab.dropPreviousRoute(a)
 	}
 	switch {
 	case a == nil:

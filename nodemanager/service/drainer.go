@@ -60,6 +60,7 @@ type drainProgress struct {
 	blockers    []string      // descriptions of what keeps the node from leaving
 	announced   int64         // when the peers were last notified
 	callsPaused bool          // only restartable actors are left, and the peers are asked not to call them
+	round       uint32        // how often callsPaused was set
 	nextToggle  int64         // when callsPaused changes next, as long as calls are unfinished
 }
 
@@ -175,6 +176,9 @@ func (dn *drainer) mayLeave(values int, size uint64) bool {
 	default:
 		dn.progress.callsPaused, dn.progress.nextToggle = true, dn.loop.now()+int64(drainCallPause)
 	}
+	if dn.progress.callsPaused && !was {
+		dn.progress.round++
+	}
 	if was != dn.progress.callsPaused || dn.progress.announced == 0 || dn.loop.now()-dn.progress.announced >= int64(drainAnnounceInterval) {
 		dn.progress.announced = dn.loop.now()
 		dn.announce()
@@ -253,12 +257,17 @@ func plural(count int, one, many string) string {
 	return fmt.Sprintf("%d %s", count, many)
 }
 
-// announce notifies all peers that this node is draining, and whether they should pause actor calls.
-func (dn *drainer) announce() {
-	m := &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_BEGUN}
+// notice returns the frame that tells a peer that this node is draining, and whether the peer must pause actor calls.
+func (dn *drainer) notice() *mobulav1.Vacancy {
 	if dn.progress.callsPaused {
-		m.Draining = mobulav1.Draining_DRAINING_LAST
+		return &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_LAST, DrainRound: dn.progress.round}
 	}
+	return &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_BEGUN}
+}
+
+// announce sends the notice to all peers.
+func (dn *drainer) announce() {
+	m := dn.notice()
 	for _, s := range dn.loop.allSessions() {
 		if s.link != nil {
 			s.link.quiet = s.link.quiet && dn.progress.callsPaused
@@ -268,9 +277,10 @@ func (dn *drainer) announce() {
 }
 
 // onPeerDraining handles the notice of a draining peer, or a peer's confirmation that it sends no more work to this node.
-func (dn *drainer) onPeerDraining(l *link, how mobulav1.Draining) {
-	if how == mobulav1.Draining_DRAINING_QUIET {
-		l.quiet = true
+func (dn *drainer) onPeerDraining(l *link, m *mobulav1.Vacancy) {
+	how, round := m.GetDraining(), m.GetDrainRound()
+	if how == mobulav1.Draining_DRAINING_QUIET { // After an earlier round, the peer was allowed to call again.
+		l.quiet = dn.progress.callsPaused && (round == dn.progress.round || round == 0)
 		return
 	}
 	last := how == mobulav1.Draining_DRAINING_LAST
@@ -278,7 +288,7 @@ func (dn *drainer) onPeerDraining(l *link, how mobulav1.Draining) {
 	dn.lifecycle.Draining(&l.Executor, last, dn.loop.now())
 	dn.loop.applyLifecycleEffects()
 	if last && len(l.backlog) == 0 { // otherwise the confirmation follows a later notice
-		dn.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET})
+		dn.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
 	}
 	dn.remote.pullAll(l, drainPullsMax)
 }

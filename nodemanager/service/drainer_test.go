@@ -1,8 +1,12 @@
 package service
 
 import (
+	"math"
+	"net"
 	"testing"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -33,5 +37,54 @@ func TestADrainSucceedsIfTheNodeClosesBeforeTheControlPlaneAnswers(t *testing.T)
 	}
 	if err := <-outcome; err != nil {
 		t.Errorf("the node has left, and the drain says: %v", err)
+	}
+}
+
+// checkDrain runs one check of a drain during which peers need that many values, and reports whether the node may leave.
+func (w *world) checkDrain(values int) (may bool) {
+	w.locked(func(n *Node) {
+		n.drainer.reason = "a test"
+		may = n.drainer.mayLeave(values, 0)
+	})
+	return may
+}
+
+func TestAConfirmationOfAnEarlierPauseDoesNotCompleteADrain(t *testing.T) {
+	t.Parallel()
+	_, w := openTwo(t)
+	p := w.dialedBy(1)
+	expect[*mobulav1.Welcome](p)
+	var rounds []uint32
+	for _, values := range []int{0, 1, 0} {
+		w.checkDrain(values)
+		rounds = append(rounds, expect[*mobulav1.Vacancy](p).GetDrainRound())
+	}
+	leavesAfter := func(round uint32) bool {
+		p.send(&mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
+		p.silence()
+		w.locked(func(n *Node) { n.drainer.progress.announced = math.MaxInt64 }) // No repeated notice may break the silence.
+		return w.checkDrain(0)
+	}
+	if leavesAfter(rounds[0]) {
+		t.Error("the node leaves although its peer may have sent more calls")
+	}
+	if !leavesAfter(rounds[2]) {
+		t.Error("the node stays although its peer has confirmed the current pause")
+	}
+}
+
+func TestALinkThatOpensAsTheNodeLeavesIsToldToPauseCalls(t *testing.T) {
+	t.Parallel()
+	_, w := openTwo(t)
+	if !w.checkDrain(0) {
+		t.Fatal("an idle node may not leave")
+	}
+	p := w.connect(func(nc net.Conn) error { return w.n.ServeNode(nc, id.Node{9}, ProtocolSession) })
+	h, jid := hello(), id.Job{9}
+	h.Role, h.JobId, h.Reconnects = mobulav1.Role_ROLE_NODE, jid[:], true
+	p.send(h)
+	expect[*mobulav1.Welcome](p)
+	if got := expect[*mobulav1.Vacancy](p).GetDraining(); got != mobulav1.Draining_DRAINING_LAST {
+		t.Errorf("the first notice is %v", got)
 	}
 }

@@ -210,13 +210,18 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 // and for a result of a declined task that something on this node holds.
 func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []byte) bool {
 	l := t.from.link
-	if l == nil || l.session == nil || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || o.Value() != nil {
+	if l == nil || l.session == nil || o.Value() != nil {
+		return false
+	}
+	declinedCall := t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.extras().returned
+	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !declinedCall {
 		return false
 	}
 	if o.Producer != t { // The task has reached this node a second time, and its other copy has taken the result.
 		return false
 	}
-	if t.extras().adopted[o.ID.Index()] != o && (heldOnlyBy(t.from, o) || !declines(errorvalue.Decode(failure))) {
+	borrow := t.extras().adopted[o.ID.Index()] == o || !heldOnlyBy(t.from, o) && (declinedCall || declines(errorvalue.Decode(failure)))
+	if !borrow && !declinedCall {
 		return false
 	}
 	t.extend().returned = true
@@ -226,10 +231,15 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 		panic("invariant: decode a spec that was decoded before: " + err.Error())
 	}
 	ro.dir.Withdraw(o, l.session.id)
+	answer := &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure}
+	if !borrow { // Declined calls must keep their order, so the answer cannot wait for the end of the event.
+		ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
+		return false
+	}
 	o.Producer = &borrowedObject{job: t.tmpl.job}
 	ro.track(l, o)
 	ro.hold(o.ID)
-	ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure})
+	ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
 	ro.requestFromOwner(o)
 	ro.dir.Drop(o) // this node is no longer the producer
 	return true

@@ -22,9 +22,13 @@ func (ro *remoteObjects) adoptHandle(o *ownership.Object) {
 	}
 }
 
-// releaseLenderIfUnused calls releaseLender if the constructor has finished and no call goes through the lender any more.
+// releaseLenderIfUnused calls releaseLender if no call goes through the lender any more. If a peer owns the actor, the constructor must
+// also have finished.
 func (ro *remoteObjects) releaseLenderIfUnused(o *ownership.Object) {
-	if ro.lenders[o] == nil || o.Value() == nil {
+	if ro.lenders[o] == nil {
+		return
+	}
+	if t, ok := o.Producer.(*task); ok && t.from.link != nil && o.Value() == nil {
 		return
 	}
 	if a := ro.actors.get(o.ID.Task()); a == nil || !a.route.usesPrevious() {

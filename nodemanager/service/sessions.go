@@ -39,6 +39,7 @@ var errNoHello = errors.New("the process sent no Hello within a minute: is the m
 // The methods that read from a connection run without the lock, on the session's own goroutine.
 type sessionServer struct {
 	*shared
+	drainer   *drainer
 	loop      *eventLoop
 	overflow  *overflowStore
 	artifacts *artifact.Cache
@@ -141,8 +142,8 @@ func (ss *sessionServer) hello(s *session) error {
 		return err
 	}
 	ss.welcome(s)
-	if s.link != nil && !ss.jobs.acceptsJobs() { // The peer must not forward tasks over its new link.
-		ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_BEGUN})
+	if s.link != nil && !ss.jobs.acceptsJobs() { // The peer must not forward tasks over its new link, or calls if this node is about to leave.
+		ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, ss.drainer.notice())
 	}
 	ss.loop.flushEvent()
 	return nil

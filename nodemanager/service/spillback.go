@@ -50,7 +50,7 @@ type spillback struct {
 
 // drainListener handles the capacity reports with which nodes coordinate a drain. The drainer implements it.
 type drainListener interface {
-	onPeerDraining(l *link, how mobulav1.Draining)
+	onPeerDraining(l *link, m *mobulav1.Vacancy)
 }
 
 // forwardAllExcess calls forwardExcess for every template of a job that has queued tasks.
@@ -302,6 +302,13 @@ func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran
 		return
 	}
 	sb.lifecycle.Returned(&t.Task, ran, sb.loop.now())
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && isCallDecline(e) {
+		if handle := t.actor().handle; sb.actors.requeueDeclined(t, e) {
+			sb.remote.releaseLenderIfUnused(handle)
+			return
+		}
+		t.extend().returned = t.forwardedHere() && t.Stopped() == nil
+	}
 	sb.lifecycle.Failed(&t.Task, e, false, sb.loop.now())
 	sb.loop.applyLifecycleEffects()
 	sb.refill(l, t.tmpl)

@@ -119,7 +119,7 @@ func requestPause(j *job) int64 {
 func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 	l := s.link
 	if m.GetDraining() != mobulav1.Draining_DRAINING_UNSPECIFIED {
-		sb.drainer.onPeerDraining(l, m.GetDraining())
+		sb.drainer.onPeerDraining(l, m)
 		return nil
 	}
 	if m.GetAsks() {

@@ -52,6 +52,7 @@ type taskTable struct {
 type actorSubmitter interface {
 	call(s *session, t *task, m *mobulav1.Submit)
 	create(t *task)
+	declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool
 	failBeforeStart(t *task, e *mobulav1.ErrorValue)
 }
 
@@ -109,6 +110,9 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("a task's name of %d bytes is not UTF-8 of at most %d bytes", len(name), ts.limits.name)}
 	}
 	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m.GetSequence()) { // A stream is never shared, because its items would have to be sent again.
+		return nil
+	}
+	if s.link != nil && ts.actors.declineIfOwn(s, m, tmpl.returns) {
 		return nil
 	}
 	t := &task{
@@ -415,7 +419,7 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	d := proto.CloneOf(e)
 	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		if t.HasRun() && !t.isForwardedCreation() && !t.extras().returned {
+		if t.HasRun() && !t.isForwardedCreation() && (!t.extras().returned || isCallDecline(e)) {
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		}
 	}

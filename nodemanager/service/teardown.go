@@ -126,6 +126,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		n.transfers.searchDetached(l, cause)
 		n.reborrower.linkEnded(l, cause)
 	}
+	n.actors.linkEnded(l, cause)
 	n.spillback.nodeLost(l, cause)
 	n.remote.nodeLost(l, cause)
 	n.groups.nodeLost(l)

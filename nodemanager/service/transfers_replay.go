@@ -98,20 +98,28 @@ func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnatio
 	if previous != nil && !previous.Remote() && previous.State() != lifecycle.Dead {
 		return false // This node already owns the actor.
 	}
+	// A peer forwards the calls that it has when it finds the new owner, so they must neither fail nor be retried here. The record then
+	// becomes the actor's previous route.
+	relayed := previous != nil && hasCallsAtLivePeer(previous)
 	if handle := ow.dir.Lookup(aid.Object(0)); handle != nil {
 		// A handle that has a link belongs to another owner. Only a durable actor is taken from that owner.
 		if state := borrowState(handle); state == nil || state.Stopped() || ow.remote.get(handle.ID) != nil && x.link != nil {
 			return false
 		}
-		ow.remote.release(handle.ID)
+		if !relayed {
+			ow.remote.release(handle.ID)
+		}
 	}
-	if previous != nil && previous.State() == lifecycle.Alive { // Its calls go through a node that has not noticed the loss.
-		ow.lifecycle.Suspend(&previous.Actor, ow.loop.now())
+	if !relayed {
+		if previous != nil {
+			ow.lifecycle.Suspend(&previous.Actor, ow.loop.now())
+		}
+		ow.actors.unset(aid)
 	}
-	ow.actors.unset(aid)
 	t := ow.tasks.resubmit(x.submitter, tmpl, spec, incarnation)
 	if t == nil || t.actor() == nil {
 		if previous != nil {
+			ow.lifecycle.Suspend(&previous.Actor, ow.loop.now())
 			ow.lifecycle.Unclaimed(&previous.Actor, x.cause, ow.loop.now())
 			ow.loop.applyLifecycleEffects()
 		}
@@ -122,6 +130,11 @@ func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnatio
 		ow.remoteActors.redirectCalls(previous, t.actor(), tmpl.options, x.cause)
 	}
 	return true
+}
+
+// hasCallsAtLivePeer reports whether a peer that is not known to be lost has unfinished calls of a remote actor.
+func hasCallsAtLivePeer(a *actor) bool {
+	return a.State() == lifecycle.Alive && len(a.InFlight()) > 0 && !linkBehind(a.Executor()).peerDead
 }
 
 // acquireTemplate registers a recorded template on this node. The caller must release it.

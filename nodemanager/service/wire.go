@@ -46,7 +46,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.timeLimits = &timeLimiter{shared: n.shared, loop: n.loop, running: n.running}
 	n.tasks = &taskTable{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, objects: n.objects, envs: n.envs, templates: n.templates, children: make(map[uint64][]*task), paused: make(map[*task]*time.Timer)}
 	n.streams = &streamRouter{shared: n.shared, loop: n.loop, running: n.running, storage: n.storage, objects: n.objects, workers: n.workers}
-	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
+	n.actors = &actorTable{shared: n.shared, loop: n.loop, answers: n.answers, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
 	n.peers = &peerLinks{shared: n.shared, loop: n.loop, storage: n.storage, jobs: n.jobs, unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient)}
 	n.reachability = &reachabilityProber{shared: n.shared, loop: n.loop, problems: n.problems, peers: n.peers, suspects: make(map[id.Node]bool)}
 	n.shipper = &codeShipper{shared: n.shared, loop: n.loop, artifacts: n.artifacts, queries: n.queries, peers: n.peers}
@@ -85,7 +85,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		waits: make(map[limitWait]waitSample),
 	}
 	n.statusBoard = &statusBoard{shared: n.shared, loop: n.loop}
-	n.sessions = &sessionServer{shared: n.shared, activity: n.activity, loop: n.loop, overflow: n.overflow, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
+	n.sessions = &sessionServer{shared: n.shared, drainer: n.drainer, activity: n.activity, loop: n.loop, overflow: n.overflow, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
 }
 
 // wireUpward gives each component the interfaces and functions through which it calls higher layers.

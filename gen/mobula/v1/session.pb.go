@@ -2325,7 +2325,9 @@ type Vacancy struct {
 	// How long the first standby task is expected to wait.
 	StandbyWaitNs int64 `protobuf:"varint,13,opt,name=standby_wait_ns,json=standbyWaitNs,proto3" json:"standby_wait_ns,omitempty"`
 	// The work that starts before the template's tasks on the sender, for people; empty if there is none.
-	Ahead         string `protobuf:"bytes,14,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	Ahead string `protobuf:"bytes,14,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// With DRAINING_LAST: how often the sender has entered that phase. DRAINING_QUIET repeats the number. Earlier versions send 0.
+	DrainRound    uint32 `protobuf:"varint,15,opt,name=drain_round,json=drainRound,proto3" json:"drain_round,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2456,6 +2458,13 @@ func (x *Vacancy) GetAhead() string {
 		return x.Ahead
 	}
 	return ""
+}
+
+func (x *Vacancy) GetDrainRound() uint32 {
+	if x != nil {
+		return x.DrainRound
+	}
+	return 0
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -5964,7 +5973,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xcd\x03\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xee\x03\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -5982,7 +5991,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\rround_trip_ns\x18\v \x01(\x03R\vroundTripNs\x12#\n" +
 	"\rstandby_limit\x18\f \x01(\rR\fstandbyLimit\x12&\n" +
 	"\x0fstandby_wait_ns\x18\r \x01(\x03R\rstandbyWaitNs\x12\x14\n" +
-	"\x05ahead\x18\x0e \x01(\tR\x05ahead\"\xf9\x02\n" +
+	"\x05ahead\x18\x0e \x01(\tR\x05ahead\x12\x1f\n" +
+	"\vdrain_round\x18\x0f \x01(\rR\n" +
+	"drainRound\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +

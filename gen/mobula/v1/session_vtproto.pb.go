@@ -1272,6 +1272,11 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	i = writeRaw(dAtA, i, m.unknownFields)
+	if m.DrainRound != 0 {
+		i = writeVarint(dAtA, i, uint64(m.DrainRound))
+		i--
+		dAtA[i] = 0x78
+	}
 	if len(m.Ahead) > 0 {
 		i = writeSpan(dAtA, i, m.Ahead)
 		i--
@@ -4524,6 +4529,9 @@ func (m *Vacancy) SizeVT() (n int) {
 	l = len(m.Ahead)
 	if l > 0 {
 		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.DrainRound != 0 {
+		n += 1 + varintSize(uint64(m.DrainRound))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8180,6 +8188,17 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = from
 			copyString(&m.Ahead, dAtA, iNdEx, postIndex)
 			iNdEx = postIndex
+		case 15:
+			if wireType != 0 {
+				goto wrongType
+			}
+			m.DrainRound = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.DrainRound |= uint32(varint)
+				iNdEx = next
+			}
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

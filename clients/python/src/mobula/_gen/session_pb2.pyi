@@ -421,7 +421,7 @@ class Credit(_message.Message):
     def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Vacancy(_message.Message):
-    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead")
+    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead", "drain_round")
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ASKS_FIELD_NUMBER: _ClassVar[int]
@@ -436,6 +436,7 @@ class Vacancy(_message.Message):
     STANDBY_LIMIT_FIELD_NUMBER: _ClassVar[int]
     STANDBY_WAIT_NS_FIELD_NUMBER: _ClassVar[int]
     AHEAD_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_ROUND_FIELD_NUMBER: _ClassVar[int]
     template: int
     tasks: int
     asks: bool
@@ -450,7 +451,8 @@ class Vacancy(_message.Message):
     standby_limit: int
     standby_wait_ns: int
     ahead: str
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ...) -> None: ...
+    drain_round: int
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ..., drain_round: _Optional[int] = ...) -> None: ...
 
 class Location(_message.Message):
     __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value")
