@@ -72,6 +72,28 @@ print(mobula.get(mobula.put(1)), len([name for name in os.listdir({here.director
     assert here.run("-c", program) == "it began\ninterrupted\n1 1\n"
 
 
+def test_an_interrupt_in_a_callback_of_an_import_is_not_lost(here: Place) -> None:
+    here.write(
+        "program.py",
+        """
+        import signal, sys, weakref
+        from mobula import init
+
+        class Finder:
+            def find_spec(self, name, *_):
+                if name == "mobula._program.dial":
+                    weakref.finalize(Finder(), signal.raise_signal, signal.SIGINT)
+
+        sys.meta_path.insert(0, Finder())
+        try:
+            init(num_cpus=1)
+        except KeyboardInterrupt:
+            print("interrupted", sys.unraisablehook is sys.__unraisablehook__)
+        """,
+    )
+    assert here.run("program.py") == "interrupted True\n"
+
+
 @pytest.mark.parametrize("kind", ["plain", "threaded", "async"])
 def test_sigint_in_the_process_of_an_actor_does_not_end_it(here: Place, kind: str) -> None:
     word = "async def" if kind == "async" else "def"

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._program import exit_status
+from mobula._program import ctrl_c, exit_status
 from mobula._program.connection_state import watchers
 from mobula._program.failure import current_failure
 from mobula._session.process import check_running, process, raise_file_limit
@@ -59,6 +59,7 @@ class Context(Mapping[str, Any]):
         return f"Context(address={self.address_info.get('address')!r}, node_id={self.address_info.get('node_id')!r})"
 
 
+@ctrl_c.raise_if_discarded()
 def init(
     address: str | Sequence[str] | None = None,
     *,
