@@ -92,7 +92,8 @@ func TestADetachedActorOutlivesOneNodeAfterTheOther(t *testing.T) {
 		made := work.NewShelfRemote(creator, mobula.Name("shelf"), mobula.Detached(), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), at("shelf"))
 		harness.Get(t, made.SizeRemote(creator, nil))
 		end()
-		ctx, s, _ := shelf(t, a)
+		ctx, s, stop := shelf(t, a)
+		defer stop()
 		for _, lost := range []*harness.Node{b, c} {
 			member(t, a, with("shelf"))
 			harness.Get(t, work.MakeRemote(ctx, 1, at("shelf")))
