@@ -298,6 +298,9 @@ func (s *Session) readBatch() error {
 			return err
 		}
 		if err := s.frameLocked(kind, payload); err != nil {
+			if _, ended := errors.AsType[*EndedError](err); ended {
+				return err
+			}
 			return fmt.Errorf("frame %v: %w", kind, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -307,6 +308,17 @@ var ends = []end{
 		}
 		<-ended
 	}, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED},
+}
+
+func TestTheErrorAfterAGoodbyeGivesTheReasonAndNamesNoFrame(t *testing.T) {
+	t.Parallel()
+	n, s := open(t)
+	results := submit(t, s, 1)
+	n.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "shutting down"})
+	got := errorvalue.Decode(must(results[0].Await(nodetest.Context(t), nil))).GetMessage()
+	if !strings.Contains(got, "shutting down") || strings.Contains(got, "FRAME_KIND") {
+		t.Errorf("the error says: %s", got)
+	}
 }
 
 // waiting starts everything that can wait for the node. It returns how each wait ended, by its name; the map may be read when the function
