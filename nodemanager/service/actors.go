@@ -132,7 +132,7 @@ func (ab *actorTable) create(t *task) {
 	if awaited {
 		defer ab.remoteActors.redirectCalls(before, a, o, routeLost())
 	} else if before != nil && before.State() != lifecycle.Dead {
-		a.route.previous = before
+		a.route.previous, a.route.declined = before, before.route.declined
 	}
 	a.tmpl.uses++
 	if a.namespace == "" {
@@ -190,6 +190,10 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		return
 	case a == nil:
 		ab.tasks.fail(t, unknownActor(aid))
+		return
+	case returnsToOwner(a, t, m):
+		t.extend().returned = true
+		ab.tasks.fail(t, callDecline())
 		return
 	}
 	if ab.lifecycle.Call(&a.Actor, t.caller(m), &t.Task, ab.loop.now()) {

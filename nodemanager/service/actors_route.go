@@ -13,6 +13,9 @@ import (
 // those calls back to it. The node declines them, because it cannot have two tasks with the same results. The decline passes through the same
 // peers, so each of them forgets the call. When it arrives as the outcome of the node's own task, that task is queued at the actor. Until then,
 // later calls of the same caller take the same route, so that they keep their order.
+//
+// The actor's new host may be one of the peers that have passed a decline on to its new owner. The host then declines that caller's later
+// calls too, because they would otherwise run before those that wait at the owner.
 
 // callCameBack is the message by which nodes recognise that decline. It is part of the protocol.
 const callCameBack = "the call has come back to a node that forwarded it"
@@ -24,6 +27,7 @@ type actorRoute struct {
 	// previous is the remote record through which this node called the actor before it became the actor's host or owner.
 	// It is kept until the last of those calls has finished.
 	previous *actor
+	declined []lifecycle.Caller // the callers to which this node has passed a decline on
 	// fence is set while the previous incarnation may still run on a lost peer. The next incarnation waits for it.
 	fence *linkFence
 }
@@ -69,9 +73,7 @@ func (ab *actorTable) declineIfOwn(s *session, m *mobulav1.Submit, results uint3
 			continue
 		}
 		t.extend().cameBack = true
-		decline := errorvalue.Encode(&mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: callCameBack, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		})
+		decline := errorvalue.Encode(callDecline())
 		for i := range results {
 			ab.answers.sendInOrder(s, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: i, Value: decline})
 		}
@@ -80,21 +82,40 @@ func (ab *actorTable) declineIfOwn(s *session, m *mobulav1.Submit, results uint3
 	return false
 }
 
-// isCallDecline reports whether an error is the answer of declineIfOwn.
+// callDecline returns the error with which a call is declined.
+func callDecline() *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: callCameBack, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+	}
+}
+
+// isCallDecline reports whether an error comes from callDecline.
 func isCallDecline(e *mobulav1.ErrorValue) bool {
 	return e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && e.GetMessage() == callCameBack
 }
 
-// requeueDeclined queues a call at its actor if this node has declined it, and reports whether it did. The peer has just returned the call.
-func (ab *actorTable) requeueDeclined(t *task, decline *mobulav1.ErrorValue) bool {
+// returnsToOwner reports whether the host of an actor must decline a call, because its caller's earlier calls have gone back to the owner.
+// Only a detached actor gets a new owner while it has calls at peers.
+func returnsToOwner(a *actor, t *task, m *mobulav1.Submit) bool {
+	return len(a.route.declined) > 0 && a.detached() && a.creation.forwardedHere() && a.creation.from != t.from &&
+		slices.Contains(a.route.declined, t.caller(m))
+}
+
+// requeueTarget returns the actor at which this node must queue a declined call, or nil if the decline is meant for another node.
+func (ab *actorTable) requeueTarget(t *task) *actor {
 	a := ab.byID[t.actor().id]
-	if !t.extras().cameBack || t.Stopped() != nil || a == nil {
-		return false
+	if a != nil && (t.extras().cameBack || a.route.previous == t.actor() && !a.creation.forwardedHere()) {
+		return a
 	}
-	t.extend().cameBack = false
-	ab.lifecycle.MoveCall(&t.Task, &a.Actor, callerOf(&t.Task), decline.GetExecution(), ab.loop.now())
-	ab.loop.applyLifecycleEffects()
-	return true
+	return nil
+}
+
+// passDecline notes that a declined call returns to the peer that has forwarded it. The call must be failed next.
+func (ab *actorTable) passDecline(t *task) {
+	t.extend().returned = true
+	if a, caller := ab.byID[t.actor().id], callerOf(&t.Task); a != nil && !slices.Contains(a.route.declined, caller) {
+		a.route.declined = append(a.route.declined, caller)
+	}
 }
 
 // dropPreviousRoute forgets a previous route that has no calls.

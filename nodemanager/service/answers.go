@@ -30,6 +30,14 @@ type answerPacer struct {
 	overflow *overflowStore
 
 	send func(s *session, e ownership.Effect) // sends an answer now
+
+	declines []queuedDecline // empty between events
+}
+
+// queuedDecline is a result of a declined call that has not been sent to its peer.
+type queuedDecline struct {
+	to     *session
+	result *mobulav1.Result
 }
 
 // postponedAnswers are the answers that a session has not been sent, oldest first.
@@ -82,6 +90,20 @@ func (ap *answerPacer) sendInOrder(s *session, kind mobulav1.FrameKind, m wire.M
 		return
 	}
 	s.postponed.queue = append(s.postponed.queue, postponedAnswer{kind: kind, frame: m})
+}
+
+// queueDecline delays a result of a declined call until the end of the event. The peer forgets the call at its first result, so it must
+// already have the call's items and this node's holds on the other results. Declines keep their order.
+func (ap *answerPacer) queueDecline(s *session, m *mobulav1.Result) {
+	ap.declines = append(ap.declines, queuedDecline{s, m})
+}
+
+// sendDeclines sends the queued declines. Call it after the event's other results have been sent.
+func (ap *answerPacer) sendDeclines() {
+	for _, d := range ap.declines {
+		ap.sendInOrder(d.to, mobulav1.FrameKind_FRAME_KIND_RESULT, d.result)
+	}
+	ap.declines = nil
 }
 
 // resume sends postponed answers until none is left or the session is behind again.

@@ -26,6 +26,7 @@ func (n *Node) applyEffects() {
 			idle = false
 		}
 		if idle {
+			n.answers.sendDeclines()
 			n.remoteActors.sendDeathNotices()
 			return
 		}

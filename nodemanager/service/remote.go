@@ -232,14 +232,18 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 	}
 	ro.dir.Withdraw(o, l.session.id)
 	answer := &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure}
-	if !borrow { // Declined calls must keep their order, so the answer cannot wait for the end of the event.
-		ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
+	if declinedCall {
+		ro.answers.queueDecline(l.session, answer)
+	}
+	if !borrow {
 		return false
 	}
 	o.Producer = &borrowedObject{job: t.tmpl.job}
 	ro.track(l, o)
 	ro.hold(o.ID)
-	ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
+	if !declinedCall {
+		ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
+	}
 	ro.requestFromOwner(o)
 	ro.dir.Drop(o) // this node is no longer the producer
 	return true

@@ -144,7 +144,7 @@ func (ra *remoteActors) redirectCalls(previous, next *actor, options *mobulav1.O
 		other.route.alias = next
 		ra.actors.set(other.id, next)
 	}
-	next.route.aliases = previous.route.aliases
+	next.route.aliases, next.route.declined = previous.route.aliases, previous.route.declined
 	if previous.State() == lifecycle.Restarting {
 		ra.lifecycle.TransferCalls(&previous.Actor, &next.Actor, options.GetMaxTaskRetries(), cause, ra.loop.now())
 		ra.loop.applyLifecycleEffects()

@@ -303,11 +303,21 @@ func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran
 	}
 	sb.lifecycle.Returned(&t.Task, ran, sb.loop.now())
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && isCallDecline(e) {
-		if handle := t.actor().handle; sb.actors.requeueDeclined(t, e) {
-			sb.remote.releaseLenderIfUnused(handle)
+		switch a := sb.actors.requeueTarget(t); {
+		case t.Stopped() != nil:
+			execution := e.GetExecution()
+			e = proto.CloneOf(t.Stopped())
+			e.Execution = execution
+		case a != nil:
+			t.extend().cameBack = false
+			sb.reconstruction.awaitItemsAt(l, t)
+			sb.lifecycle.MoveCall(&t.Task, &a.Actor, callerOf(&t.Task), e.GetExecution(), sb.loop.now())
+			sb.loop.applyLifecycleEffects()
+			sb.remote.releaseLenderIfUnused(a.handle)
 			return
+		case t.forwardedHere():
+			sb.actors.passDecline(t)
 		}
-		t.extend().returned = t.forwardedHere() && t.Stopped() == nil
 	}
 	sb.lifecycle.Failed(&t.Task, e, false, sb.loop.now())
 	sb.loop.applyLifecycleEffects()

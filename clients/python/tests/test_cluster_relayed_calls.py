@@ -95,3 +95,33 @@ def test_the_next_incarnation_gets_each_call_once_and_in_order(binary, cluster, 
         cluster.remove_node(nodes["old"], allow_graceful=False)
     assert mobula.get(outcome, timeout=60) == "restarted"
     eventually(lambda: all(o.object_size < 200_000 for o in state.list_objects(limit=10_000)), "the results are freed")
+
+
+@pytest.mark.slow
+@pytest.mark.short_lease
+@pytest.mark.parametrize("next_host", ["head", "other"])
+def test_a_retried_stream_replaces_the_items_that_were_lost_unread(cluster, tmp_path, next_host):
+    @mobula.remote(num_cpus=0, resources={"host": 1}, max_restarts=1, max_task_retries=1)
+    class Source:
+        def stream(self):
+            yield bytes(200_000)
+            if not mobula.get_runtime_context().was_current_actor_reconstructed:
+                time.sleep(300)
+            yield b"last"
+
+    @mobula.remote(num_cpus=0, max_retries=0)
+    def read(source, route):
+        if route:
+            return mobula.get(read.options(resources={route[0]: 1}).remote(source, route[1:]))
+        stream = source.stream.remote()
+        first = next(stream)
+        (tmp_path / "begun").touch()
+        return [len(item) for item in mobula.get([first, *stream])]
+
+    nodes = start(cluster, ["driver", "other"], next_host)
+    mobula.init(nodes["driver"].directory)
+    source = Source.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nodes["old"].node_id, soft=True)).remote()
+    outcome = read.options(resources={"driver": 1}).remote(source, ["head", "other"])
+    eventually((tmp_path / "begun").exists, "the first item has arrived")
+    cluster.remove_node(nodes["old"], allow_graceful=False)
+    assert mobula.get(outcome, timeout=60) == [200_000, 4]
