@@ -22,21 +22,35 @@ func (w *world) awaitCalls(actor call, count int) {
 	})
 }
 
+// openLentHandle is like openRelayedHandle, but the third node has the handle straight from its owner.
+func openLentHandle(t *testing.T, change ...func(*mobulav1.Template)) *relayedHandle {
+	t.Helper()
+	c := &relayedHandle{threeNodes: openThreeNodes(t)}
+	c.start("third")
+	c.start("middle")
+	middle := c.worker("middle")
+	argument := middle.submit(middle.template(aFunction, only("middle")))
+	c.argument = middle.executes(argument)
+	c.actor = middle.submit(middle.template(anActor, append(change, only("third"))...), refs(argument.object(0)))
+	c.lendToThird(c.actor.object(0))
+	return c
+}
+
 func TestAStreamThatComesBackToItsNodeGivesItsItemsBeforeItsEnd(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openLentHandle(t)
 	third := c.worker("third")
 	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })), on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
 	host, e := c.construct()
 	host.done(e, "made")
 	e = host.executes(stream)
-	host.yield(e, 1, "item")
-	host.done(e, "1")
+	host.send(&mobulav1.Yield{Handle: e.GetHandle(), Index: 1, Value: value("item")},
+		&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("1")}})
 	if item, end := third.result(stream, 1), third.result(stream, 0); item != "item" || end != "1" {
 		t.Errorf("the stream gives %q and then %q", item, end)
 	}
-	c.dropHandle()
+	c.end()
 }
 
 func TestCallsThatComeBackKeepTheirOrderIfAPeerAwaitsOneResult(t *testing.T) {
@@ -67,21 +81,12 @@ func TestCallsThatComeBackKeepTheirOrderIfAPeerAwaitsOneResult(t *testing.T) {
 
 func TestCallsOfADetachedActorOutliveThePeerThatHasThem(t *testing.T) {
 	t.Parallel()
-	c := openThreeNodes(t)
-	c.start("third")
-	c.start("middle")
-	middle, third := c.worker("middle"), c.worker("third")
-	argument := middle.submit(middle.template(aFunction, only("middle")))
-	running := middle.executes(argument)
-	detached := options(func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED })
-	actor := middle.submit(middle.template(anActor, only("third"), detached), refs(argument.object(0)))
-	c.lendToThird(actor.object(0))
+	c := openLentHandle(t, options(func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
+	third, actor := c.worker("third"), c.actor
 	fails := third.submit(third.template(aMethod), on(actor))
 	repeats := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) })), on(actor))
 	c.nodes["middle"].awaitCalls(actor, 2)
-	middle.done(running, "argument")
-	host := c.nodes["third"].worker()
-	e := host.executes(actor)
+	host, e := c.construct()
 	c.nodes["middle"].cut()
 	third.failure(fails, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
 	host.done(e, "made")

@@ -207,7 +207,7 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 
 // returnResult turns a result of a forwarded task that has failed on this node into a borrowed object, and reports whether it did. The owner
 // may run the task elsewhere, so local waiters must get the outcome from the owner. It does so for an object that adoptResult has adopted,
-// and for a result of a declined task that something on this node holds.
+// and for a result of a declined task that something on this node holds. For a declined call, it answers the peer in either case.
 func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []byte) bool {
 	l := t.from.link
 	if l == nil || l.session == nil || o.Value() != nil {

@@ -303,20 +303,8 @@ func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran
 	}
 	sb.lifecycle.Returned(&t.Task, ran, sb.loop.now())
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && isCallDecline(e) {
-		switch a := sb.actors.requeueTarget(t); {
-		case t.Stopped() != nil:
-			execution := e.GetExecution()
-			e = proto.CloneOf(t.Stopped())
-			e.Execution = execution
-		case a != nil:
-			t.extend().cameBack = false
-			sb.reconstruction.awaitItemsAt(l, t)
-			sb.lifecycle.MoveCall(&t.Task, &a.Actor, callerOf(&t.Task), e.GetExecution(), sb.loop.now())
-			sb.loop.applyLifecycleEffects()
-			sb.remote.releaseLenderIfUnused(a.handle)
+		if e = sb.onCallDeclined(l, t, e); e == nil {
 			return
-		case t.forwardedHere():
-			sb.actors.passDecline(t)
 		}
 	}
 	sb.lifecycle.Failed(&t.Task, e, false, sb.loop.now())

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -79,4 +81,25 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	}
 	sb.lifecycle.Declined(&t.Task, sb.loop.now())
 	sb.loop.applyLifecycleEffects()
+}
+
+// onCallDeclined handles a call that a peer has returned with the decline that actors_route.go describes. It returns the error with which
+// the call must fail on this node, or nil if the call is queued again.
+func (sb *spillback) onCallDeclined(l *link, t *task, decline *mobulav1.ErrorValue) *mobulav1.ErrorValue {
+	switch a := sb.actors.requeueTarget(t); {
+	case t.Stopped() != nil:
+		stopped := proto.CloneOf(t.Stopped())
+		stopped.Execution = decline.GetExecution()
+		return stopped
+	case a != nil:
+		t.extend().cameBack = false
+		sb.reconstruction.awaitItemsAt(l, t)
+		sb.lifecycle.MoveCall(&t.Task, &a.Actor, callerOf(&t.Task), decline.GetExecution(), sb.loop.now())
+		sb.loop.applyLifecycleEffects()
+		sb.remote.releaseLenderIfUnused(a.handle)
+		return nil
+	case t.forwardedHere():
+		sb.actors.passDecline(t)
+	}
+	return decline
 }
