@@ -24,7 +24,7 @@ extra:
   # A page that is missing from `nav` is added to the section of its folder, or else to the last of these sections.
   sections:
     adr/: Design decisions
-    checklists/: Checklists
+    internals/checklists/: Checklists
     concepts/: Concepts
     deploy/: Deploy
     libraries/: Libraries
@@ -89,7 +89,7 @@ nav:
       - start/macos.md
       - start/first-program.md
       - start/ray-program.md
-      - switch.md
+      - start/switch.md
       - start/first-cluster.md
       - start/serve-a-model.md
   - Concepts:
@@ -116,24 +116,24 @@ nav:
           - python/interactive.md
           - python/containers.md
           - python/tracing.md
-      - Go: go.md
-      - TypeScript: typescript.md
+      - Go: go/README.md
+      - TypeScript: typescript/README.md
       - Calls between languages:
-          - languages.md
+          - concepts/languages.md
           - python/go.md
-      - operations.md
-      - outages.md
-      - redeploying.md
-      - ray-start.md
-      - vllm.md
-      - jobs.md
-      - long-jobs.md
-      - sharing.md
-      - remote-drivers.md
-      - services.md
-      - debugging.md
-      - dashboard.md
-      - tracing.md
+      - clusters/operations.md
+      - clusters/outages.md
+      - clusters/redeploying.md
+      - clusters/ray-start.md
+      - deploy/vllm.md
+      - clusters/jobs.md
+      - clusters/long-jobs.md
+      - clusters/sharing.md
+      - clusters/remote-drivers.md
+      - clusters/services.md
+      - clusters/debugging.md
+      - clusters/dashboard.md
+      - clusters/tracing.md
   - Deploy:
       - Overview: deploy/index.md
       - deploy/machines.md
@@ -152,14 +152,14 @@ nav:
       - reference/python.md
       - reference/python-libraries.md
       - Python errors: python/errors.md
-      - typescript-examples.md
-      - nextjs.md
-      - cli.md
-      - ray-commands.md
-      - jobs-api.md
+      - typescript/examples.md
+      - typescript/nextjs.md
+      - reference/cli.md
+      - reference/ray-commands.md
+      - reference/jobs-api.md
       - reference/commands.md
       - reference/http-api.md
-      - Annotations and typed stubs: codegen.md
+      - Annotations and typed stubs: go/codegen.md
       - python/coming-from-ray.md
       - Benchmarks:
           - Overview: benchmarks/index.md
@@ -167,14 +167,14 @@ nav:
           - Go: benchmarks/go.md
           - Python: benchmarks/python.md
           - Libraries: benchmarks/libraries.md
-          - scaling.md
+          - internals/scaling.md
       - changelog.md
       - upgrading.md
   - Internals:
       - ARCHITECTURE.md
-      - protocol.md
-      - values.md
-      - scenarios.md
+      - internals/protocol.md
+      - internals/values.md
+      - internals/scenarios.md
       - Design decisions: []
       - contributing.md
       - Checklists: []

@@ -1,4 +1,4 @@
-// Mobula runs nodes and shows their state. See docs/cli.md.
+// Mobula runs nodes and shows their state. See docs/reference/cli.md.
 //
 // This package converts flags to configurations and requests, and prints the responses. The packages that it calls do everything else.
 package main

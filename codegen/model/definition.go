@@ -23,7 +23,7 @@ const (
 	Message
 	// AnyMessage values are protobuf messages of any type.
 	AnyMessage
-	// Time, Duration, BigInt and Tensor values have a form of their own in docs/values.md.
+	// Time, Duration, BigInt and Tensor values have a form of their own in docs/internals/values.md.
 	Time
 	Duration
 	BigInt

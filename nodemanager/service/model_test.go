@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// This is a model of reference counting between nodes (docs/protocol.md, section 9). It covers the decisions of remote.go, spillback.go and objects.go, but
+// This is a model of reference counting between nodes (docs/internals/protocol.md, section 9). It covers the decisions of remote.go, spillback.go and objects.go, but
 // not bytes, credit or scheduling. This file has the rules. model_check_test.go lists the possible events and the invariants, and explores all states.
 // model_replay_test.go replays the same events on real nodes.
 //

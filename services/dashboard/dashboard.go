@@ -1,4 +1,4 @@
-// Package dashboard serves the web pages that show a cluster, records its jobs, and writes reports. docs/dashboard.md describes it for users.
+// Package dashboard serves the web pages that show a cluster, records its jobs, and writes reports. docs/clusters/dashboard.md describes it for users.
 //
 // The pages are a static application, built from the folder web. They call the node's RPCs as JSON through this package, which adds a login
 // and computes nothing about the cluster itself. A record holds the answers to the same RPCs for one job, and a report is the application with

@@ -1,4 +1,4 @@
-// Package jobs runs submissions, and serves Ray's Jobs API for them on a node's HTTP port. docs/jobs.md describes it for users, and
+// Package jobs runs submissions, and serves Ray's Jobs API for them on a node's HTTP port. docs/clusters/jobs.md describes it for users, and
 // docs/adr has the design.
 //
 // The node that accepts a submission is its first owner. For each attempt, the owner opens a driver's session, and creates one actor in it:

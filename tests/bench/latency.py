@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""How busy a node stays when its tasks come over a slow network: ``make bench-latency``. docs/scaling.md explains the figures.
+"""How busy a node stays when its tasks come over a slow network: ``make bench-latency``. docs/internals/scaling.md explains the figures.
 
 The driver's host has no CPUs, and a second host runs the tasks. The tasks sleep, so that a few cores can stand for many.
 """

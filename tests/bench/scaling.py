@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """How well tasks spread over the nodes of a cluster, and what a task costs each node: ``make bench-scaling``.
 
-Each measurement starts its own cluster on this machine. The tasks sleep, so that a few cores can stand for many. docs/scaling.md explains
+Each measurement starts its own cluster on this machine. The tasks sleep, so that a few cores can stand for many. docs/internals/scaling.md explains
 the figures.
 """
 

@@ -2,7 +2,7 @@
 """How jobs share a cluster, on Mobula and on Ray: ``make bench-sharing``.
 
 Three jobs with backlogs run on four nodes behind a head without CPUs. A fourth job then submits one task. The tasks sleep, so that a few
-cores can stand for many. docs/sharing.md explains the figures.
+cores can stand for many. docs/clusters/sharing.md explains the figures.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import (
 func TestTheProgramOfAPageIsTheSameInAllLanguages(t *testing.T) {
 	t.Parallel()
 	dir, env, python := setUp(t)
-	for _, page := range []struct{ path, want string }{{"languages.md", "8\n"}, {"start/first-program.md", "25\n"}} {
+	for _, page := range []struct{ path, want string }{{"concepts/languages.md", "8\n"}, {"start/first-program.md", "25\n"}} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", page.path))
 		if err != nil {
 			t.Fatal(err)

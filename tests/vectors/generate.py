@@ -1,4 +1,4 @@
-"""Write values.json: examples of docs/values.md, encoded by a second, independent implementation.
+"""Write values.json: examples of docs/internals/values.md, encoded by a second, independent implementation.
 
 It favours clearness over speed and uses the standard library only. Run it without arguments to write the file, with
 --check to compare.

@@ -1,7 +1,7 @@
 """Builds the packages of a release into dist/, and publishes nothing. `make release` runs it.
 
 It works in a copy of the tracked files, so no other file can get into a package, and the checkout's own builds stay as they are.
-dist/ is replaced only when all packages are built. docs/checklists/make-a-release.md has the steps around it.
+dist/ is replaced only when all packages are built. docs/internals/checklists/make-a-release.md has the steps around it.
 """
 
 from __future__ import annotations

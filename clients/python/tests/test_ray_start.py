@@ -150,7 +150,7 @@ SLURM_JOB_NODELIST=here SLURM_JOB_NUM_NODES=1
 
 
 def test_the_commands_of_the_manual_work(machine: Machine, binary: str) -> None:
-    blocks = re.findall(r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "ray-start.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text(), re.DOTALL)
     script = "".join(blocks).replace("…", "$(ray get-auth-token)").replace("$head:6379", "$head:0")
     script = script.replace("10.0.0.1:6379", "$(sed -n \"s/.*--address='\\(.*\\)'.*/\\1/p\" banner)")
     assert "6379" not in script

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import * as mobula from "../src/index.js";
 import { GO_PROGRAM, installPackage, TESTS } from "./cluster.js";
 
-const page = readFileSync(join(TESTS, "..", "..", "..", "docs", "typescript-examples.md"), "utf8");
+const page = readFileSync(join(TESTS, "..", "..", "..", "docs", "typescript", "examples.md"), "utf8");
 const examples = page.split("\n## ").flatMap((section) => {
   const [, code, output] = /```js\n([\s\S]*?)```\n```text\n([\s\S]*?)```/.exec(section) ?? [];
   return code ? [{ title: section.slice(0, section.indexOf("\n")), code, output }] : [];

@@ -9,7 +9,7 @@ import { type TestContext, test } from "node:test";
 import { eventually } from "./framework.js";
 import { emptyProject, PACKAGE } from "./project.js";
 
-const GUIDE = readFileSync(join(PACKAGE, "..", "..", "docs", "nextjs.md"), "utf8");
+const GUIDE = readFileSync(join(PACKAGE, "..", "..", "docs", "typescript", "nextjs.md"), "utf8");
 const NEXT = "node_modules/.bin/next";
 const VARIABLES = { NEXT_TELEMETRY_DISABLED: "1", MOBULA_ADDRESS: "", MOBULA_BINARY: "" };
 const DEPENDENCIES = { next: "16.5.3", react: "19", "react-dom": "19", typescript: "5", "@types/node": "20", "@types/react": "19" };

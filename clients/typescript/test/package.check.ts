@@ -40,7 +40,7 @@ function newcomer(t: TestContext): { directory: string; sh: Shell } {
 
 /** Does what the guide says, block by block, and compares what is printed. */
 async function followGuide(directory: string, sh: Shell, packages: string): Promise<void> {
-  const guide = readFileSync(join(CHECKOUT, "docs", "typescript.md"), "utf8").replace(FROM_CHECKOUT, packages);
+  const guide = readFileSync(join(CHECKOUT, "docs", "typescript", "README.md"), "utf8").replace(FROM_CHECKOUT, packages);
   for (const [, text = "", file = ""] of guide.matchAll(/```ts\n(\/\/ (\S+)[\s\S]*?)```/g)) writeFileSync(join(directory, file), text);
   let compared = 0;
   for (const [, language, text = "", output] of guide.matchAll(/```(sh|js|python)\n([\s\S]*?)```\n(?:```text\n([\s\S]*?)```)?/g)) {

@@ -1,5 +1,5 @@
 // Package jobcmd has the commands for submissions: "mobula submit", "mobula submission", and "mobula ray job" with Ray's output. See
-// docs/jobs.md.
+// docs/clusters/jobs.md.
 package jobcmd
 
 import (

@@ -1,5 +1,5 @@
 // Package raycmd is the command group "mobula ray". It has Ray's commands, with the flags, output and exit statuses that scripts rely on.
-// See docs/ray-commands.md.
+// See docs/reference/ray-commands.md.
 //
 // Like Ray, these commands print their messages to standard output. Errors go to standard error.
 package raycmd

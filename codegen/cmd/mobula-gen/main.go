@@ -1,5 +1,5 @@
 // Command mobula-gen writes typed stubs for the functions and types of Go packages that are annotated with //mobula:
-// comments. docs/codegen.md is its manual.
+// comments. docs/go/codegen.md is its manual.
 package main
 
 import (

@@ -1071,7 +1071,7 @@ type LibraryStatus struct {
 	Library string `protobuf:"bytes,1,opt,name=library,proto3" json:"library,omitempty"`
 	// Identifies the document within its job and library; at most 256 bytes.
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// A JSON object of at most 32 KiB. docs/protocol.md describes it.
+	// A JSON object of at most 32 KiB. docs/internals/protocol.md describes it.
 	Json string `protobuf:"bytes,3,opt,name=json,proto3" json:"json,omitempty"`
 	// The job, 16 bytes.
 	JobId []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`

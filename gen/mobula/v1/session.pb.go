@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/v1/session.proto
 
-// The session protocol: how a driver or a worker in any language talks to its node manager. docs/protocol.md states frames,
+// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol.md states frames,
 // states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
 // (fields of type bytes), so that the node forwards them without encoding them again.
 
@@ -1160,7 +1160,7 @@ func (x *Hello) GetNoDescriptors() bool {
 	return false
 }
 
-// Limits that hold on both sides; docs/protocol.md has the table of defaults.
+// Limits that hold on both sides; docs/internals/protocol.md has the table of defaults.
 type Limits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Longest payload of a frame in bytes.

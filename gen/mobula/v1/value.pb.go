@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/v1/value.proto
 
-// Values, their locations, and errors as values. docs/values.md specifies the bytes inside a value.
+// Values, their locations, and errors as values. docs/internals/values.md specifies the bytes inside a value.
 
 package mobulav1
 
@@ -29,7 +29,7 @@ type ValueFormat int32
 const (
 	// Not set; refused.
 	ValueFormat_VALUE_FORMAT_UNSPECIFIED ValueFormat = 0
-	// MessagePack metadata with the extension types of docs/values.md.
+	// MessagePack metadata with the extension types of docs/internals/values.md.
 	ValueFormat_VALUE_FORMAT_MSGPACK ValueFormat = 1
 	// Metadata is a cloudpickle protocol 5 stream that only Python may open.
 	ValueFormat_VALUE_FORMAT_PICKLE5 ValueFormat = 2
@@ -459,7 +459,7 @@ type Value struct {
 	Buffers [][]byte `protobuf:"bytes,3,rep,name=buffers,proto3" json:"buffers,omitempty"`
 	// The ids of all refs inside the value, 20 bytes each, one after the other, in the order in which the metadata numbers them.
 	Refs []byte `protobuf:"bytes,4,opt,name=refs,proto3" json:"refs,omitempty"`
-	// The value's location if it is not inline: the stored layout of docs/values.md.
+	// The value's location if it is not inline: the stored layout of docs/internals/values.md.
 	Block *Block `protobuf:"bytes,5,opt,name=block,proto3" json:"block,omitempty"`
 	// Between nodes: the length of the stored layout, which the receiver fetches by the object's id.
 	AwayBytes uint64 `protobuf:"varint,6,opt,name=away_bytes,json=awayBytes,proto3" json:"away_bytes,omitempty"`

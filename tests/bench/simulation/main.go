@@ -4,7 +4,7 @@
 //
 //	go run ./tests/bench/simulation [flags]
 //
-// The control plane, the driver's node and the other nodes are three processes, so that each has its own CPU time. docs/scaling.md explains
+// The control plane, the driver's node and the other nodes are three processes, so that each has its own CPU time. docs/internals/scaling.md explains
 // the figures. If MOBULA_SIMULATION_PROFILES names a directory, the processes write CPU profiles there.
 package main
 

@@ -1,4 +1,4 @@
-"""Runs all scenarios, and writes docs/scenarios.md: ``python -m tests.scenarios.report``.
+"""Runs all scenarios, and writes docs/internals/scenarios.md: ``python -m tests.scenarios.report``.
 
 With ids or their beginnings, such as ``G N08``, it runs only those, and keeps what the page says of the others.
 """
@@ -20,7 +20,7 @@ from xml.etree import ElementTree
 from .elsewhere import ELSEWHERE
 
 ROOT = Path(__file__).resolve().parents[4]
-PAGE = ROOT / "docs" / "scenarios.md"
+PAGE = ROOT / "docs" / "internals" / "scenarios.md"
 GROUPS = {
     "T": ("Tasks", 17),
     "A": ("Actors", 20),
@@ -110,7 +110,7 @@ def page(rows: list[Scenario], outcomes: dict[str, str]) -> str:
         for row in (row for row in rows if row.id[0] == letter):
             outcome = f"differs: {row.difference}" if row.difference and outcomes[row.name] == "passes" else outcomes[row.name]
             counts[outcome.partition(":")[0]] += 1
-            tables += f"| {row.id} | {row.promise} | {outcome} | [`{row.name}`](../{row.place}) |\n"
+            tables += f"| {row.id} | {row.promise} | {outcome} | [`{row.name}`](../../{row.place}) |\n"
     summary = f"Of {len(rows)}, {counts['passes']} pass, {counts['differs']} differ, {counts['missing']} are missing and {counts['fails']} fail."
     if counts["not run"]:
         summary += f" {counts['not run']} were not run."

@@ -1,4 +1,4 @@
-// The file of a failed task. docs/values.md specifies the format, which the Go and Python clients share.
+// The file of a failed task. docs/internals/values.md specifies the format, which the Go and Python clients share.
 import { createHash } from "node:crypto";
 import { closeSync, fstatSync, mkdirSync, openSync, readSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";

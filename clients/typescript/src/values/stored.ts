@@ -1,7 +1,7 @@
 import { MobulaError } from "../errors.js";
 import type { Packed } from "./write.js";
 
-// The layout in which values lie in shared memory: docs/values.md, "Stored layout".
+// The layout in which values lie in shared memory: docs/internals/values.md, "Stored layout".
 
 const MAGIC = Buffer.from("4d4f42554c415601", "hex");
 const HEADER = 64;

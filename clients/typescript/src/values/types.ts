@@ -61,7 +61,7 @@ export class ProtobufMessage {
   }
 }
 
-/** Element types in the order of their numbers in docs/values.md, from 1, with the size of an element in bytes. */
+/** Element types in the order of their numbers in docs/internals/values.md, from 1, with the size of an element in bytes. */
 export const ELEMENTS = [
   ["bool", 1],
   ["int8", 1],

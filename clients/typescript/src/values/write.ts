@@ -4,7 +4,7 @@ import { Parts, writeJavaScript } from "./javascript-write.js";
 import { describe, Output, type Path, refusal } from "./output.js";
 import { Complex, Duration, ELEMENTS, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "./types.js";
 
-/** A value in its three parts; docs/values.md has the format. */
+/** A value in its three parts; docs/internals/values.md has the format. */
 export interface Packed {
   readonly meta: Uint8Array;
   readonly buffers: readonly Uint8Array[];

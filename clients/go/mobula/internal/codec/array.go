@@ -10,7 +10,7 @@ import (
 // DType is the type of the elements of an array.
 type DType uint8
 
-// The element types, as docs/values.md numbers them.
+// The element types, as docs/internals/values.md numbers them.
 const (
 	Bool DType = iota + 1
 	Int8

@@ -1,4 +1,4 @@
-// Package codec turns Go values into Mobula's cross-language value format and back. docs/values.md fixes the bytes;
+// Package codec turns Go values into Mobula's cross-language value format and back. docs/internals/values.md fixes the bytes;
 // this package is the Go half.
 //
 // A value is metadata (MessagePack), numbered out-of-band buffers, and the ids of the refs inside. Encode appends to a

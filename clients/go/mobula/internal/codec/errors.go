@@ -51,7 +51,7 @@ func (e *NotPortableError) Error() string {
 		" send plain data, an array or a protobuf message instead", place(e.Path), e.PythonType)
 }
 
-// FormatError says that bytes are not a value: they are cut short, or break a rule of docs/values.md.
+// FormatError says that bytes are not a value: they are cut short, or break a rule of docs/internals/values.md.
 type FormatError struct {
 	// Offset is where in the metadata, or in the stored object, reading stopped.
 	Offset int

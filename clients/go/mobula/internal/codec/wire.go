@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Extension codes of docs/values.md. Numbers inside their payloads are little endian.
+// Extension codes of docs/internals/values.md. Numbers inside their payloads are little endian.
 const (
 	extTimestamp = -1 // MessagePack's own timestamp
 	extBytes     = 1  // bytes in a buffer: u32 buffer

@@ -28,7 +28,7 @@
 enum { SEND_FLAGS = MSG_DONTWAIT | MSG_NOSIGNAL };
 enum { OUT_MAX = 65536 }; /* the most bytes whose write is deferred */
 
-/* Of docs/protocol.md, mobula._wire.frames and mobula._wire.pure: the tests hold the two implementations against each other. */
+/* Of docs/internals/protocol.md, mobula._wire.frames and mobula._wire.pure: the tests hold the two implementations against each other. */
 enum { HEADER_SIZE = 8, FRAME_MAX = 1 << 20, KIND_SUBMIT = 10, KIND_RELEASE = 13, KIND_RESULT = 18, KIND_DONE = 49, TASK_ID = 16, OBJECT_ID = 20, FORMAT_ERROR = 3, VARINT_MAX = 10 };
 
 extern PyTypeObject *ref_type, *core_type, *pipe_type, *poller_type;

@@ -1,4 +1,4 @@
-/* Shortcuts for the most common arguments and results, in the portable form of docs/values.md.
+/* Shortcuts for the most common arguments and results, in the portable form of docs/internals/values.md.
  *
  * A scalar is exactly None, a bool, an int of 64 bits, a float, or a str or bytes of at most 255 bytes. The functions decline everything else,
  * including malformed input, and their callers then use mobula._values. No Python code runs here.

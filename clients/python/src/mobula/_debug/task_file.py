@@ -1,4 +1,4 @@
-"""Reads and writes the file of a failed task. docs/values.md specifies the format, which the Go and TypeScript clients share."""
+"""Reads and writes the file of a failed task. docs/internals/values.md specifies the format, which the Go and TypeScript clients share."""
 
 from __future__ import annotations
 

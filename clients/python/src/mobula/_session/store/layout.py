@@ -1,4 +1,4 @@
-"""Reads and writes the stored layout of a value in its block, as docs/values.md defines it."""
+"""Reads and writes the stored layout of a value in its block, as docs/internals/values.md defines it."""
 
 from __future__ import annotations
 

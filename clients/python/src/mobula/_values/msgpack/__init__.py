@@ -1,4 +1,4 @@
-"""The portable form of values: docs/values.md in Python.
+"""The portable form of values: docs/internals/values.md in Python.
 
 ``encode`` turns plain data into metadata, buffers and ref ids; ``decode`` reads them back. Both work with loops instead of
 recursion, so that neither deep data nor a hostile sender meets the interpreter's recursion limit, and both never copy a

@@ -30,7 +30,7 @@ _SECOND = datetime.timedelta(seconds=1)
 
 
 class FormatError(ValueError):
-    """Bytes are not a value: they are cut short, or break a rule of docs/values.md."""
+    """Bytes are not a value: they are cut short, or break a rule of docs/internals/values.md."""
 
 
 class NotPortableError(TypeError):

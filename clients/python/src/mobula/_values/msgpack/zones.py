@@ -1,4 +1,4 @@
-"""The table of time zones, which is the last buffer of a value whose times are not all in UTC. docs/values.md has its layout."""
+"""The table of time zones, which is the last buffer of a value whose times are not all in UTC. docs/internals/values.md has its layout."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/session.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The session protocol: how a driver or a worker in any language talks to its node manager. docs/protocol.md states frames,
+// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol.md states frames,
 // states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
 // (fields of type bytes), so that the node forwards them without encoding them again.
 
@@ -339,7 +339,7 @@ export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 1);
 
 /**
- * Limits that hold on both sides; docs/protocol.md has the table of defaults.
+ * Limits that hold on both sides; docs/internals/protocol.md has the table of defaults.
  *
  * @generated from message mobula.v1.Limits
  */

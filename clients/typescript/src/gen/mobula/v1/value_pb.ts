@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/value.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// Values, their locations, and errors as values. docs/values.md specifies the bytes inside a value.
+// Values, their locations, and errors as values. docs/internals/values.md specifies the bytes inside a value.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -91,7 +91,7 @@ export type Value = Message<"mobula.v1.Value"> & {
   refs: Uint8Array;
 
   /**
-   * The value's location if it is not inline: the stored layout of docs/values.md.
+   * The value's location if it is not inline: the stored layout of docs/internals/values.md.
    *
    * @generated from field: mobula.v1.Block block = 5;
    */
@@ -351,7 +351,7 @@ export enum ValueFormat {
   UNSPECIFIED = 0,
 
   /**
-   * MessagePack metadata with the extension types of docs/values.md.
+   * MessagePack metadata with the extension types of docs/internals/values.md.
    *
    * @generated from enum value: VALUE_FORMAT_MSGPACK = 1;
    */

@@ -1241,7 +1241,7 @@ export declare type LibraryStatus = Message<"mobula.v1.LibraryStatus"> & {
   key: string;
 
   /**
-   * A JSON object of at most 32 KiB. docs/protocol.md describes it.
+   * A JSON object of at most 32 KiB. docs/internals/protocol.md describes it.
    *
    * @generated from field: string json = 3;
    */
@@ -1291,7 +1291,7 @@ export declare type LibraryStatusJson = {
   key?: string;
 
   /**
-   * A JSON object of at most 32 KiB. docs/protocol.md describes it.
+   * A JSON object of at most 32 KiB. docs/internals/protocol.md describes it.
    *
    * @generated from field: string json = 3;
    */

@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/session.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The session protocol: how a driver or a worker in any language talks to its node manager. docs/protocol.md states frames,
+// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol.md states frames,
 // states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
 // (fields of type bytes), so that the node forwards them without encoding them again.
 

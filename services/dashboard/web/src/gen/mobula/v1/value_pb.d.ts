@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/value.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// Values, their locations, and errors as values. docs/values.md specifies the bytes inside a value.
+// Values, their locations, and errors as values. docs/internals/values.md specifies the bytes inside a value.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
@@ -123,7 +123,7 @@ export declare type Value = Message<"mobula.v1.Value"> & {
   refs: Uint8Array;
 
   /**
-   * The value's location if it is not inline: the stored layout of docs/values.md.
+   * The value's location if it is not inline: the stored layout of docs/internals/values.md.
    *
    * @generated from field: mobula.v1.Block block = 5;
    */
@@ -187,7 +187,7 @@ export declare type ValueJson = {
   refs?: string;
 
   /**
-   * The value's location if it is not inline: the stored layout of docs/values.md.
+   * The value's location if it is not inline: the stored layout of docs/internals/values.md.
    *
    * @generated from field: mobula.v1.Block block = 5;
    */
@@ -640,7 +640,7 @@ export enum ValueFormat {
   UNSPECIFIED = 0,
 
   /**
-   * MessagePack metadata with the extension types of docs/values.md.
+   * MessagePack metadata with the extension types of docs/internals/values.md.
    *
    * @generated from enum value: VALUE_FORMAT_MSGPACK = 1;
    */
