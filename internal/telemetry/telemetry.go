@@ -5,7 +5,7 @@
 // Tracer that is off is a valid one whose methods return at once and allocate nothing. A nil *Tracer is off, too. When tracing is
 // on, no caller ever waits for the collector: spans go into a bounded queue, and what does not fit is counted and dropped.
 //
-// docs/clusters/tracing.md states the spans, their attributes and the variables.
+// docs/clusters/tracing.md states the spans and their attributes.
 package telemetry
 
 import (

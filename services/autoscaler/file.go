@@ -38,7 +38,7 @@ var (
 	goType = regexp.MustCompile(`field (\S+) not found in type [^\s;]+|into (autoscaler\.\w+|time\.Duration|\[\][^\s;]+|map\[[^\s;]+)`)
 )
 
-// File is the content of a configuration file. docs/deploy/autoscaling.md describes its keys.
+// File is the content of a configuration file. docs/reference/autoscaler.md describes its keys.
 type File struct {
 	Provider       string         `yaml:"provider"`
 	Launch         []string       `yaml:"launch"`

@@ -29,7 +29,7 @@ var (
 	heapProfile = flag.String("heap", "", "a file for the heap profile after the last job")
 )
 
-// The bounds, for both nodes together. docs/clusters/operations.md has the measured figures.
+// The bounds, for both nodes together.
 const (
 	heapMax      = 160 << 20
 	diskMax      = 224 << 20

@@ -84,7 +84,7 @@ def test_nodes_of_two_versions_work_together(binary: str, earlier: str, earlier_
 
 @pytest.mark.slow
 def test_a_cluster_is_upgraded_one_node_at_a_time(binary: str, earlier: str) -> None:
-    """Follows "Upgrading" in docs/clusters/operations.md. A program runs while each node is replaced, except for the node of its driver."""
+    """Follows "Upgrading" in docs/clusters/maintenance.md. A program runs while each node is replaced, except for the node of its driver."""
     with _cluster(dict.fromkeys(ALL_SLOTS, earlier)) as cluster, ThreadPoolExecutor(1) as operator:
         _await_voters(cluster)
         cluster.binaries = dict.fromkeys(ALL_SLOTS, binary)

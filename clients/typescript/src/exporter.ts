@@ -1,4 +1,4 @@
-// Exports spans as the OTEL_* variables say, in a process that has registered no provider of its own. docs/clusters/tracing.md lists the variables.
+// Exports spans as the OTEL_* variables say, in a process that has registered no provider of its own. docs/reference/environment.md lists them.
 import { hostname } from "node:os";
 
 import type { NodeTracerProvider, SpanExporter } from "@opentelemetry/sdk-trace-node";

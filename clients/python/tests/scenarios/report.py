@@ -45,6 +45,15 @@ writes the page.
 
 **Differs** means that the test passes, but the outcome is not the same as in Ray. The row says how it differs.
 **Missing** means that Mobula lacks the behaviour, and the test is expected to fail.
+
+Further tests check the rules of [What survives a failure](../clusters/failures.md):
+
+* [killed, paused and unreachable members](../../tests/integration/cluster_loss_test.go), also
+  [under load](../../tests/integration/cluster_storm_test.go), and [suspended machines](../../agent/cluster/heartbeat_test.go)
+* [the failover of servers](../../tests/servers/failover_test.go), [damaged logs](../../tests/servers/membership_test.go) and
+  [the loss of the only server](../../cmd/mobula/cluster_test.go)
+* [ownership transfer](../../clients/python/tests/test_cluster_ownership_transfer.py)
+* detached actors in [Python](../../clients/python/tests/test_cluster_detached.py) and [Go](../../tests/integration/detached_test.go)
 """
 
 

@@ -2,7 +2,7 @@
 //
 // A record holds the answers to the RPCs that the job's pages make. So the pages show a record in the same way as a live job.
 //
-// On disk, a record is JSON Lines: a header, and then one line for each call. docs/clusters/dashboard.md describes the fields. A file that was cut
+// On disk, a record is JSON Lines: a header, and then one line for each call. docs/reference/dashboard-api.md has the fields. A file that was cut
 // short keeps the calls before the cut. The version changes only when a reader of the previous version would misread a record; new fields and
 // new calls do not change it.
 package record
