@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Code is the stable code of a kind of problem. docs/go/codegen.md has a paragraph for each.
+// Code is the stable code of a kind of problem. docs/reference/mobula-gen.md explains each code.
 type Code string
 
 // The codes. Those from MOB900 on are failures of tools or of the environment; the others are for the user to correct.

@@ -303,7 +303,8 @@ func (s sample) source(l language) string {
 	return s.typ.declare(l) + fill.Replace(l.choose(goFunctions, pythonFunctions, typeScriptFunctions))
 }
 
-// view is the oracle: it says which runtime types a value must have where it is read. It follows the tables of docs/go/codegen.md.
+// view is the oracle: it says which runtime types a value must have where it is read.
+// It follows the tables of docs/reference/stub-types.md.
 type view struct {
 	declaredIn, readIn language
 	// throughStub is true if the reader has the type from a generated stub.

@@ -90,13 +90,13 @@ func TestEveryCodeHasAGoldenFileAndIsExplained(t *testing.T) {
 			golden += asMap(a.Files)["problems"] + asMap(a.Files)["transcript"]
 		}
 	}
-	manual := readFile(t, filepath.Join(repository, "docs", "go", "codegen.md"))
+	manual := readFile(t, filepath.Join(repository, "docs", "reference", "mobula-gen.md"))
 	for _, code := range parse.Codes() {
 		if !strings.Contains(golden, string(code)) && code != parse.GeneratorBroken {
 			t.Errorf("%s occurs in no golden file", code)
 		}
 		if !strings.Contains(manual, "| "+string(code)+" |") {
-			t.Errorf("%s is not explained in docs/go/codegen.md", code)
+			t.Errorf("%s is not explained in docs/reference/mobula-gen.md", code)
 		}
 	}
 }
