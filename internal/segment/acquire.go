@@ -8,18 +8,19 @@ import (
 	"github.com/mobula-dev/mobula/internal/cause"
 )
 
-// waiter is a call of Acquire that found no room. It asks the node for a segment, or, when another waiter asks already for one that
-// small objects share, waits for that. Meanwhile every free in this process may serve it, which ends its request at the node.
+// waiter is a call of Acquire that found no free space. It asks the node for a segment. If it needs a shared segment
+// and another waiter is already asking for one, it waits for that request instead. Space that is freed in this process
+// can also serve the waiter, which cancels its request to the node.
 type waiter struct {
 	size uint64
 	// ready is closed when reply is set, after the waiter left Writer.waiters.
 	ready chan struct{}
 	reply reply
-	// turn receives when this waiter is the one to ask.
+	// turn receives a value when this waiter must ask the node.
 	turn chan struct{}
 }
 
-// reply is what a waiter waited for.
+// reply is the allocation or the error that a waiter receives.
 type reply struct {
 	arena *arena
 	block Block
@@ -29,7 +30,7 @@ type reply struct {
 // shared reports whether the waiter's object will share a segment, if the node grants one of the usual length.
 func (wt *waiter) shared() bool { return wt.size <= DefaultBytes/2 }
 
-// wake tells waiters that their reply is there.
+// wake notifies waiters that their replies are set.
 func wake(served []*waiter) {
 	for _, wt := range served {
 		close(wt.ready)
@@ -53,7 +54,7 @@ func (w *Writer) Acquire(ctx context.Context, size uint64) (Block, []byte, error
 			return Block{}, nil, w.leave(wt, cause.Of(ctx))
 		case <-wt.turn:
 			err := w.ask(ctx, wt)
-			w.asked(wt)
+			w.endTurn(wt)
 			if err != nil {
 				if wt.isReady() {
 					return w.served(wt)
@@ -73,7 +74,7 @@ func (wt *waiter) isReady() bool {
 	}
 }
 
-// enqueue enters a waiter, and serves it at once if space was freed since it looked.
+// enqueue adds a waiter to the queue. If space has been freed since its call of Alloc, it is served at once.
 func (w *Writer) enqueue(wt *waiter) {
 	w.mu.Lock()
 	if w.closed {
@@ -92,7 +93,7 @@ func (w *Writer) enqueue(wt *waiter) {
 	wake(woken)
 }
 
-// ask gets one segment from the node, or stops when the waiter is served otherwise.
+// ask requests one segment from the node. It cancels the request if other space serves the waiter first.
 func (w *Writer) ask(ctx context.Context, wt *waiter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := make(chan struct{})
@@ -112,9 +113,10 @@ func (w *Writer) ask(ctx context.Context, wt *waiter) error {
 	return w.AddSegment(g, wt.size)
 }
 
-// asked ends a waiter's turn. If it is still not served, because others took the room, it has another one; a waiter for shared
-// space leaves that to the first such waiter.
-func (w *Writer) asked(wt *waiter) {
+// endTurn is called after a waiter's request. If the waiter asked for a shared segment, the turn passes to the oldest
+// waiter that needs one. Otherwise the waiter gets another turn if it is still waiting, which happens when other
+// waiters took the space.
+func (w *Writer) endTurn(wt *waiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -125,8 +127,8 @@ func (w *Writer) asked(wt *waiter) {
 	}
 }
 
-// passTurn gives the right to ask for shared space to the first that waits for some. Only who has the right may call it, so that
-// there is one turn at most. mu is held.
+// passTurn lets the oldest waiter that needs a shared segment ask the node. Only the holder of the turn may call it, so
+// at most one such request is in flight. mu is held.
 func (w *Writer) passTurn() {
 	w.asking = false
 	for _, wt := range w.waiters {
@@ -138,7 +140,7 @@ func (w *Writer) passTurn() {
 	}
 }
 
-// returnTurn passes on a turn that a waiter was given and does not need any more, having left Writer.waiters. mu is held.
+// returnTurn passes on the unused turn of a waiter that has left Writer.waiters. mu is held.
 func (w *Writer) returnTurn(wt *waiter) {
 	select {
 	case <-wt.turn:
@@ -149,7 +151,7 @@ func (w *Writer) returnTurn(wt *waiter) {
 	}
 }
 
-// leave takes out a waiter that gives up for the reason err, and undoes what it was given meanwhile.
+// leave removes a waiter that gives up because of err. If the waiter was served meanwhile, leave frees its block.
 func (w *Writer) leave(wt *waiter, err error) error {
 	w.mu.Lock()
 	i := slices.Index(w.waiters, wt)
@@ -168,7 +170,7 @@ func (w *Writer) leave(wt *waiter, err error) error {
 	return errors.Join(err, w.Free(wt.reply.block))
 }
 
-// served completes a waiter that has its reply. A turn that came with it goes on to the next.
+// served returns the result of a waiter that has its reply. If the waiter also has a turn, the turn is passed on.
 func (w *Writer) served(wt *waiter) (Block, []byte, error) {
 	w.mu.Lock()
 	w.returnTurn(wt)
@@ -179,7 +181,8 @@ func (w *Writer) served(wt *waiter) (Block, []byte, error) {
 	return w.back(wt.reply.arena, wt.reply.block)
 }
 
-// serve places what waits, oldest first, and returns those who have to be woken when mu is released. mu is held.
+// serve allocates space for the waiters, oldest first. It returns the served waiters, which the caller must wake after
+// it releases mu. mu is held.
 func (w *Writer) serve() []*waiter {
 	var woken []*waiter
 	w.waiters = slices.DeleteFunc(w.waiters, func(wt *waiter) bool {

@@ -32,8 +32,8 @@ func put(b *testing.B, w *Writer, src []byte) {
 	must(b, w.Free(block))
 }
 
-// BenchmarkPutWarm puts objects into pages that were used before, and in turn with each put copies the same bytes from heap to heap
-// with one memcpy, so that both meet the same load. Its figures are medians: GB/s of both, and how much of memcpy the put reaches.
+// BenchmarkPutWarm puts objects into pages that were used before. Each put alternates with a memcpy of the same bytes
+// on the heap, so that both run under the same load. It reports the median speed of each, and their ratio.
 func BenchmarkPutWarm(b *testing.B) {
 	for _, n := range benchSizes {
 		b.Run(benchName(n), func(b *testing.B) {
@@ -79,7 +79,7 @@ func BenchmarkPutCold(b *testing.B) {
 	}
 }
 
-// BenchmarkAllocSealFree is the bookkeeping of one small put, and with a thousand objects beside it.
+// BenchmarkAllocSealFree measures the bookkeeping of one small put, with and without a thousand other objects.
 func BenchmarkAllocSealFree(b *testing.B) {
 	for _, beside := range []int{0, 1000} {
 		b.Run(fmt.Sprintf("beside=%d", beside), func(b *testing.B) {
@@ -102,7 +102,7 @@ func BenchmarkAllocSealFree(b *testing.B) {
 	}
 }
 
-// BenchmarkView is how long a reader takes to find an object and to let go of it.
+// BenchmarkView measures how long a reader takes to find an object and release its view.
 func BenchmarkView(b *testing.B) {
 	m, _ := mapped(b, 1<<20)
 	b.ReportAllocs()

@@ -7,13 +7,14 @@ import (
 )
 
 const (
-	// splitBytes is from when on a copy is shared between threads: two cores move 26 GB/s and one 20, but a thread takes some ten
-	// microseconds to wake, in which one core copies 200 KB.
+	// splitBytes is the size above which a copy is split between threads. Two cores copy 26 GB/s and one core 20 GB/s.
+	// But waking a thread takes about ten microseconds, in which one core copies 200 KB.
 	splitBytes = 4 << 20
-	// chunkBytes is what a thread copies before it looks for more: small against splitBytes, so that a thread that is held up
-	// holds up the copy by 100 microseconds at most.
+	// chunkBytes is how much a thread copies at a time. It is smaller than splitBytes, so that the other threads can
+	// take over the work of a delayed thread. One chunk takes about 100 microseconds.
 	chunkBytes = 2 << 20
-	// threadsMax bounds the threads of one copy or one fault-in: memory is saturated long before the cores are.
+	// threadsMax limits the threads that copy one object or fault in one range. A few threads saturate the memory
+	// bandwidth.
 	threadsMax = 4
 )
 
@@ -32,7 +33,8 @@ func CopyInto(dst, src []byte) int {
 	return len(src)
 }
 
-// parallel calls f for 0 to n-1, each once, on up to threadsMax goroutines, the caller's among them, and returns when all are done.
+// parallel calls f once for each number from 0 to n-1, and waits for all calls. It uses up to threadsMax goroutines,
+// including the caller's.
 func parallel(n int, f func(int)) {
 	threads := min(n, runtime.GOMAXPROCS(0), threadsMax)
 	if threads < 2 {

@@ -2,16 +2,19 @@ package segment
 
 import "math/bits"
 
-// extents allocates runs of pages inside one segment: a two-level segregated fit with immediate coalescing, constant time for both
-// operations. The pages from top on were never used. Below it every page belongs to exactly one extent, used or free; no two free
-// extents touch. Free extents of like length form a list, last in first out, because what was freed last is warmest in the caches.
+// extents allocates runs of pages inside one segment. It is a two-level segregated fit allocator with immediate
+// coalescing, so allocating and freeing take constant time.
 //
-// The tables are indexed by page and hold no pointers, 16 bytes for each page of 4 KiB.
+// Pages at or above top have never been used. Each page below top belongs to exactly one extent, which is used or free.
+// No two free extents are adjacent. Free extents of similar length form a list. The list is last in, first out, because
+// the extent that was freed last is the most likely to be in the CPU caches.
+//
+// The tables are indexed by page and hold no pointers. They take 16 bytes for each page of 4 KiB.
 type extents struct {
 	pages, top uint32
-	// head has, at the first page of an extent, its length and state (see tag); zero elsewhere.
+	// head holds the length and state of each extent (see tag) at the index of its first page. Other entries are zero.
 	head []uint32
-	// foot has, at the last page of an extent, its first page; it means nothing elsewhere.
+	// foot holds the first page of each extent at the index of its last page. Other entries are meaningless.
 	foot []uint32
 	// next and prev link the free list of the extent that starts at the page; ends of lists are noPage.
 	next, prev []uint32
@@ -20,15 +23,15 @@ type extents struct {
 	filled [binCount / 64]uint64
 }
 
-// state of an extent.
+// state is the allocation state of an extent.
 type state uint32
 
 const (
-	// free: no object.
+	// free means that the extent holds no object.
 	free state = iota
-	// filling: allocated, the caller writes.
+	// filling means that the extent is allocated, and the caller is writing the object.
 	filling
-	// sealed: allocated, nobody writes.
+	// sealed means that the extent holds a complete object.
 	sealed
 
 	stateBits = 2
@@ -37,13 +40,13 @@ const (
 
 const (
 	noPage = ^uint32(0)
-	// subBits: 8 bins for each power of two, so that an extent of the next bin is at most an eighth longer than asked for.
+	// subBits gives 8 bins for each power of two, so the lengths in one bin differ by at most an eighth.
 	subBits = 3
-	// extentMax is the longest run of pages that a segment is used for: 64 GiB.
+	// extentMax is the maximum number of pages that the allocator uses in one segment, which is 64 GiB.
 	extentMax = 1 << 24
 	// binCount covers extents of up to extentMax pages (bin 176), in whole words.
 	binCount = 192
-	// probes is how many extents of the bin that fits only perhaps are looked at.
+	// probes is how many extents are tried in the bin of the requested length, whose extents may be too short.
 	probes = 4
 )
 
@@ -59,7 +62,7 @@ func newExtents(length uint64) *extents {
 	return e
 }
 
-// binOf returns the bin of extents that are n pages long: exact below 16 pages.
+// binOf returns the bin of extents that are n pages long. Below 16 pages, each length has its own bin.
 func binOf(n uint32) int {
 	if n < 1<<subBits {
 		return int(n)
@@ -90,7 +93,7 @@ func (e *extents) reuse(n uint32) (page uint32, ok bool) {
 	return 0, false
 }
 
-// extend allocates n pages with pages that were never used; it takes a free extent below them along.
+// extend allocates n pages at the top. If the last extent is free, the allocation starts with that extent.
 func (e *extents) extend(n uint32) (page uint32, ok bool) {
 	from := e.top
 	if e.top > 0 {
@@ -118,7 +121,8 @@ func (e *extents) sealAt(page, n uint32) bool {
 	return true
 }
 
-// release frees the extent of n pages at page, and reports what it was; free if there is none.
+// release frees the extent of n pages at page, and returns its previous state. It returns free if there is no such
+// extent.
 func (e *extents) release(page, n uint32) state {
 	if page >= e.top || e.length(page) != n || n == 0 {
 		return free
@@ -127,7 +131,7 @@ func (e *extents) release(page, n uint32) state {
 	if was == free {
 		return free
 	}
-	e.head[page] = 0 // no longer the start of an extent when it is merged
+	e.head[page] = 0 // After a merge, this page may no longer start an extent.
 	if page > 0 {
 		if before := e.foot[page-1]; e.state(before) == free {
 			e.unlink(before)
@@ -157,7 +161,7 @@ func (e *extents) take(page, n uint32) uint32 {
 func (e *extents) length(page uint32) uint32 { return e.head[page] >> stateBits }
 func (e *extents) state(page uint32) state   { return state(e.head[page] & stateMask) }
 
-// tag packs length and state of an extent: 30 bits of pages are 4 TiB, beyond LengthMax.
+// tag packs the length and the state of an extent. The length has 30 bits, which covers 4 TiB and so exceeds LengthMax.
 func tag(n uint32, s state) uint32 { return n<<stateBits | uint32(s) }
 
 func (e *extents) set(page, n uint32, s state) {

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// oracle knows for each page which allocation has it.
+// oracle records which allocation owns each page.
 type oracle struct {
 	owner []int // 0 is free
 }
@@ -146,7 +146,7 @@ func TestFreedSpaceIsReusedLastInFirstOut(t *testing.T) {
 	for i := range at {
 		at[i], _ = e.extend(5)
 	}
-	for _, i := range []int{1, 5, 3} { // with used neighbours, so that they stay apart
+	for _, i := range []int{1, 5, 3} { // Their neighbours are in use, so they are not merged.
 		e.release(at[i], 5)
 	}
 	for _, want := range []int{3, 5, 1} {

@@ -13,7 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
-// TestMain runs the other process of the tests that need two, or the tests, after which no goroutine may be left.
+// TestMain runs the tests and checks for leaked goroutines. If a role is set, it runs the second process of a test
+// instead.
 func TestMain(m *testing.M) {
 	if role := os.Getenv("MOBULA_TEST_SEGMENT_ROLE"); role != "" {
 		if err := runRole(role); err != nil {
@@ -24,14 +25,14 @@ func TestMain(m *testing.M) {
 	leakcheck.Main(m)
 }
 
-// node is a Granter that grants up to a number of bytes at a time and remembers what it was told.
+// node is a fake Granter with a limited capacity. It records the calls that it receives.
 type node struct {
 	shared uint64 // length of segments that objects share
 
 	mu        sync.Mutex
 	room      uint64
 	next      uint32
-	asked     int
+	requests  int
 	length    map[uint32]uint64
 	announced map[uint32]*os.File
 	gone      []uint32
@@ -48,7 +49,7 @@ func newNode(shared, room uint64) *node {
 func (n *node) Grant(ctx context.Context, size uint64) (Grant, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.asked++
+	n.requests++
 	for {
 		length := n.shared
 		if size > length/2 {
@@ -109,10 +110,10 @@ func (n *node) goneSegments() []uint32 {
 	return append([]uint32(nil), n.gone...)
 }
 
-func (n *node) questions() int {
+func (n *node) requestCount() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.asked
+	return n.requests
 }
 
 // newTestWriter returns a Writer that is closed with the test.
@@ -141,7 +142,7 @@ func acquire(tb testing.TB, w *Writer, size uint64) (Block, []byte) {
 	return b, buf
 }
 
-// pattern fills a buffer with what is only right for one seed.
+// pattern fills a buffer with bytes that depend on the seed.
 func pattern(buf []byte, seed int) {
 	for i := range buf {
 		buf[i] = byte(seed + i*7 + i>>8)

@@ -7,15 +7,17 @@ import (
 	"unsafe"
 )
 
-// ErrNotLent means that an object cannot be lent here: the kernel cannot move page tables, or the process has used up its addresses.
-// Whoever wants the object copies it.
+// ErrNotLent means that an object cannot be lent, because the kernel cannot move page tables or the process has used up
+// its address space for loans. The caller should copy the object instead.
 var ErrNotLent = errors.New("object cannot be read at an address of its own")
 
-// Loan is a read-only window on an object that ends for good: after End, whoever still reads its memory, in whatever goroutine and however
-// much later, gets a fault and never the bytes of another object. No address is lent twice.
+// Loan is a read-only view of an object that can be revoked. After End, every access to its memory faults, in any
+// goroutine and at any later time. A stale slice never shows the bytes of another object, because no address is lent
+// twice.
 //
-// A window costs some twenty microseconds whatever its length, because the pages of the object are not mapped anew: their page tables move
-// from a second mapping of the segment, the bench, to the address that is lent, and back at the end.
+// A loan costs about twenty microseconds regardless of its length, because the object's pages are not faulted in again.
+// The segment has a second mapping, the staging mapping. Lend moves the object's page tables from the staging mapping
+// to the loan's address, and End moves them back.
 type Loan struct {
 	m      *mapping
 	lender *lender
@@ -23,19 +25,19 @@ type Loan struct {
 	bytes  []byte
 }
 
-// Bytes returns the object. Writing to it is a fault.
+// Bytes returns the object. Writing to it causes a fault.
 func (l *Loan) Bytes() []byte { return l.bytes }
 
-// lender hands out addresses. The zero lender is ready.
+// lender allocates the addresses of loans. The zero value is ready to use.
 type lender struct {
 	pageBytes uint64 // replaces the machine's page size in tests
 
 	mu      sync.Mutex // guards the fields below
-	regions []region   // the last is in use
-	used    uint64     // bytes of all regions
+	regions []region   // new loans use the last region
+	used    uint64     // the total size of the regions, in bytes
 }
 
-// region is address space that is reserved and inaccessible but for what is lent at the moment.
+// region is a reserved range of address space. Only the parts that are currently lent are accessible.
 type region struct {
 	base unsafe.Pointer
 	size uint64
@@ -43,15 +45,18 @@ type region struct {
 }
 
 const (
-	// regionBytes is how much address space is reserved at a time; it costs nothing but numbers in the output of ps.
+	// regionBytes is how much address space is reserved at a time. A reservation uses no memory, but ps counts it in
+	// the virtual size of the process.
 	regionBytes = 64 << 30
-	// lentMax bounds the addresses that a process uses up, at half of what it has: 65,000 loans of 1 GiB each.
+	// lentMax limits loans to half of the address space of a process. That is enough for about 65,000 loans of 1 GiB.
 	lentMax = 64 << 40
-	// tableBytes is what one page table maps. Windows lie in their tables as the segment does in its own, so that whole tables can move.
+	// tableBytes is the range that one page table maps. A large loan has the same offset in this range as its pages
+	// have in the staging mapping, so that the kernel can move whole page tables.
 	tableBytes = 2 << 20
 )
 
-// Lend returns a window on a block, which the caller must End, once. Without such windows here the error is ErrNotLent.
+// Lend returns a loan of a block. The caller must call End exactly once. If loans are unavailable, the error wraps
+// ErrNotLent.
 func (m *Mapper) Lend(b Block) (*Loan, error) {
 	mp, err := m.find(b)
 	if err != nil {
@@ -64,14 +69,15 @@ func (m *Mapper) Lend(b Block) (*Loan, error) {
 	return l, nil
 }
 
-// End ends the loan. When it fails the memory may still be readable, and hold other objects later.
+// End revokes the loan. If End fails, the memory may stay readable and may later hold other objects.
 func (l *Loan) End() error {
 	err := l.lender.takeBack(l.m, l.offset, l.bytes)
 	l.bytes = nil
 	return errors.Join(err, l.m.add(-1))
 }
 
-// Lent reports whether an address was ever part of a loan: a fault there is the fault of who kept a loan, or wrote to it.
+// Lent reports whether an address was ever part of a loan. A fault at such an address means that the program used a
+// loan after End, or wrote to a loan.
 func (m *Mapper) Lent(address uintptr) bool {
 	m.lender.mu.Lock()
 	defer m.lender.mu.Unlock()
@@ -83,8 +89,9 @@ func (m *Mapper) Lent(address uintptr) bool {
 	return false
 }
 
-// address returns n bytes of address space that were never handed out before. Long ones lie in their page tables as like does.
-func (l *lender) address(n uint64, like unsafe.Pointer) (unsafe.Pointer, error) {
+// address returns n bytes of address space that have never been lent. If n is at least tableBytes, the result equals
+// alignWith modulo tableBytes.
+func (l *lender) address(n uint64, alignWith unsafe.Pointer) (unsafe.Pointer, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	need := n + tableBytes
@@ -101,7 +108,7 @@ func (l *lender) address(n uint64, like unsafe.Pointer) (unsafe.Pointer, error) 
 	}
 	r := &l.regions[len(l.regions)-1]
 	if n >= tableBytes {
-		r.next += uint64(uintptr(like)-uintptr(r.base)-uintptr(r.next)) % tableBytes
+		r.next += uint64(uintptr(alignWith)-uintptr(r.base)-uintptr(r.next)) % tableBytes
 	}
 	p := unsafe.Add(r.base, r.next)
 	r.next += n

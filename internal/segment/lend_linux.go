@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dontUnmap is MREMAP_DONTUNMAP: the pages move, and the old addresses stay mapped, to fault them in anew. For shared memory it needs
-// Linux 5.13.
+// dontUnmap is MREMAP_DONTUNMAP. The pages move, but the old addresses stay mapped, and an access there faults the
+// pages in again. For shared memory, the flag needs Linux 5.13.
 const dontUnmap = 4
 
-const nobody = unix.MAP_PRIVATE | unix.MAP_ANON | unix.MAP_NORESERVE
+const reserveFlags = unix.MAP_PRIVATE | unix.MAP_ANON | unix.MAP_NORESERVE
 
-// reserve returns address space that nothing can be read from, and that the system gives to nobody else.
+// reserve returns n bytes of inaccessible address space, which the kernel will not use for other mappings.
 func reserve(n uint64) (unsafe.Pointer, error) {
-	p, err := unix.MmapPtr(-1, 0, nil, uintptr(n), unix.PROT_NONE, nobody)
+	p, err := unix.MmapPtr(-1, 0, nil, uintptr(n), unix.PROT_NONE, reserveFlags)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mmap", err))
 	}
@@ -36,71 +36,77 @@ func (l *lender) pagesOf(offset, size uint64) (lead uint64, n uintptr) {
 	return lead, uintptr((lead + size + page - 1) &^ (page - 1))
 }
 
-// lend moves the pages of a block to an address of their own.
+// lend moves the pages of a block from the staging mapping to a new address.
 func (l *lender) lend(mp *mapping, b Block) ([]byte, error) {
-	bench, err := mp.lending()
+	staging, err := mp.stagingMapping()
 	if err != nil {
 		return nil, err
 	}
 	lead, n := l.pagesOf(b.Offset, b.Size)
-	from := unsafe.Add(bench, b.Offset-lead)
+	from := unsafe.Add(staging, b.Offset-lead)
 	to, err := l.address(uint64(n), from)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := unix.MremapPtr(from, n, to, n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
-		// The address may be free for others now. Nobody was told of it, and it is never touched again.
-		return nil, errors.Join(fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err)), mp.closeBench())
+		// The failed call may have unmapped the target range, so other mappings may reuse it. No caller has seen the
+		// address, and the lender never uses it again.
+		return nil, errors.Join(fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err)), mp.closeStaging())
 	}
 	return unsafe.Slice((*byte)(unsafe.Add(to, lead)), b.Size), nil
 }
 
-// takeBack moves the pages of a loan to the bench and makes its address inaccessible for ever.
+// takeBack moves the pages of a loan back to the staging mapping, and makes the loan's address permanently
+// inaccessible.
 func (l *lender) takeBack(mp *mapping, offset uint64, lent []byte) error {
 	lead, n := l.pagesOf(offset, uint64(len(lent)))
 	at := unsafe.Add(unsafe.Pointer(unsafe.SliceData(lent)), -int(lead))
-	mp.benchMu.Lock()
-	if mp.bench != nil {
-		// What was faulted in meanwhile at the bench, for another loan of the same object, gives way.
-		if _, err := unix.MremapPtr(at, n, unsafe.Add(mp.bench, offset-lead), n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
-			mp.bench, mp.noBench = nil, true // it may have a hole now, which is not ours any more
+	mp.stagingMu.Lock()
+	if mp.staging != nil {
+		// This replaces any pages that another loan of the same object has moved back meanwhile.
+		if _, err := unix.MremapPtr(at, n, unsafe.Add(mp.staging, offset-lead), n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
+			// The staging mapping may now have a hole that other mappings reuse, so it must be neither used nor
+			// unmapped.
+			mp.staging, mp.noStaging = nil, true
 		}
 	}
-	mp.benchMu.Unlock()
+	mp.stagingMu.Unlock()
 	return revoke(at, n)
 }
 
-// revoke makes addresses inaccessible, and keeps them.
+// revoke makes a range of addresses inaccessible, and keeps the range reserved.
 func revoke(p unsafe.Pointer, n uintptr) error {
-	_, err := unix.MmapPtr(-1, 0, p, n, unix.PROT_NONE, nobody|unix.MAP_FIXED)
+	_, err := unix.MmapPtr(-1, 0, p, n, unix.PROT_NONE, reserveFlags|unix.MAP_FIXED)
 	return os.NewSyscallError("mmap", err)
 }
 
-// lending returns the bench, a second mapping of the segment from which pages are lent, so that what reads the first is never disturbed.
-func (mp *mapping) lending() (unsafe.Pointer, error) {
-	mp.benchMu.Lock()
-	defer mp.benchMu.Unlock()
-	if mp.noBench {
+// stagingMapping returns the segment's second mapping, and creates it on first use. Loans take their pages from this
+// mapping, so that they do not cause page faults for readers of the first mapping.
+func (mp *mapping) stagingMapping() (unsafe.Pointer, error) {
+	mp.stagingMu.Lock()
+	defer mp.stagingMu.Unlock()
+	if mp.noStaging {
 		return nil, ErrNotLent
 	}
-	if mp.bench == nil {
+	if mp.staging == nil {
 		// An old length of 0 makes a second mapping of the same memory.
 		p, err := unix.MremapPtr(unsafe.Pointer(unsafe.SliceData(mp.data)), 0, nil, uintptr(len(mp.data)), unix.MREMAP_MAYMOVE)
 		if err != nil {
-			mp.noBench = true
+			mp.noStaging = true
 			return nil, fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err))
 		}
-		mp.bench = p
+		mp.staging = p
 	}
-	return mp.bench, nil
+	return mp.staging, nil
 }
 
-// closeBench unmaps the bench when the segment has gone and nothing is lent.
-func (mp *mapping) closeBench() error {
-	mp.benchMu.Lock()
-	defer mp.benchMu.Unlock()
-	p := mp.bench
-	mp.bench, mp.noBench = nil, true
+// closeStaging unmaps the staging mapping, and prevents further loans from the segment. It is called when the segment
+// is unmapped, and when the kernel refuses to move pages for a loan.
+func (mp *mapping) closeStaging() error {
+	mp.stagingMu.Lock()
+	defer mp.stagingMu.Unlock()
+	p := mp.staging
+	mp.staging, mp.noStaging = nil, true
 	if p == nil {
 		return nil
 	}

@@ -41,7 +41,7 @@ func lend(t *testing.T, m *Mapper, b Block) *Loan {
 	return l
 }
 
-func TestLoanFaultsForEverOnceItHasEnded(t *testing.T) {
+func TestAccessToAnEndedLoanAlwaysFaults(t *testing.T) {
 	t.Parallel()
 	const length = 16 << 20
 	m, s := mapped(t, length)
@@ -75,7 +75,7 @@ func TestLoanFaultsForEverOnceItHasEnded(t *testing.T) {
 	must(t, v.Release())
 }
 
-func TestLoansOfOneObjectEndEachForItself(t *testing.T) {
+func TestLoansOfOneObjectEndIndependently(t *testing.T) {
 	t.Parallel()
 	const length = 8 << 20
 	m, s := mapped(t, length)
@@ -131,7 +131,7 @@ func TestLoansUseWholePagesOfTheMachine(t *testing.T) {
 	for _, b := range blocks {
 		loans = append(loans, lend(t, m, b))
 	}
-	for i, b := range blocks { // Neighbours share a page, which must outlast the end of the other loan.
+	for i, b := range blocks { // Adjacent blocks share a page, which must stay readable when one of their loans ends.
 		lent, region := loans[i].Bytes(), m.lender.regions[0]
 		if at := uint64(uintptr(unsafe.Pointer(&lent[0])) - uintptr(region.base)); at%page != b.Offset%page || region.next%page != 0 {
 			t.Errorf("block %v is lent at %#x of %#x bytes", b, at, region.next)

@@ -10,4 +10,4 @@ func (l *lender) lend(*mapping, Block) ([]byte, error) { return nil, ErrNotLent 
 
 func (l *lender) takeBack(*mapping, uint64, []byte) error { return nil }
 
-func (mp *mapping) closeBench() error { return nil }
+func (mp *mapping) closeStaging() error { return nil }

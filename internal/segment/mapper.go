@@ -16,15 +16,15 @@ import (
 )
 
 var (
-	// ErrUnknownSegment means that a block lies in a segment that was never added to the Mapper, or was dropped.
+	// ErrUnknownSegment means that a block's segment was never added to the Mapper, or was dropped.
 	ErrUnknownSegment = errors.New("unknown segment")
-	// ErrOutOfBounds means that a block does not lie inside its segment.
+	// ErrOutOfBounds means that a block extends beyond its segment.
 	ErrOutOfBounds = errors.New("block reaches beyond its segment")
 )
 
 // Mapper keeps the segments that a process reads mapped, each once and read-only. All methods may be called from any goroutine.
 type Mapper struct {
-	// table is replaced as a whole when a segment comes or goes, so that finding one takes no lock.
+	// table is copied and replaced when a segment is added or dropped, so that a lookup takes no lock.
 	table atomic.Pointer[map[uint32]*mapping]
 
 	mu     sync.Mutex // held while table is replaced
@@ -36,20 +36,21 @@ type Mapper struct {
 // mapping is one mapped segment. It is unmapped when it was dropped and no view remains.
 type mapping struct {
 	data []byte
-	// views counts views; dropped is added when the segment goes, which makes it negative.
+	// views counts the views and loans. Dropping the segment adds the constant dropped, which makes the count negative.
 	views atomic.Int64
-	// unmapped is set by the one who unmaps: a view that is refused passes through the count that means "last view" as well.
+	// unmapped ensures that the segment is unmapped only once. A refused view increments and decrements views, so the
+	// count can reach dropped more than once.
 	unmapped atomic.Bool
 
-	benchMu sync.Mutex     // guards the fields below
-	bench   unsafe.Pointer // see Loan; nil before the first
-	noBench bool           // there is none, and will be none
+	stagingMu sync.Mutex     // guards the fields below
+	staging   unsafe.Pointer // the staging mapping (see Loan); nil before the first loan
+	noStaging bool           // set when the segment can no longer have a staging mapping
 }
 
-// dropped is far below what views can count up.
+// dropped is so negative that no number of views can make the sum positive.
 const dropped = math.MinInt64 / 2
 
-// View is a read-only window on an object. Its memory stays mapped until Release.
+// View gives read-only access to an object. Its memory stays mapped until Release.
 type View struct {
 	m     *mapping
 	bytes []byte
@@ -62,13 +63,14 @@ func NewMapper() *Mapper {
 	return m
 }
 
-// Add checks the descriptor of a segment that another process made and maps it. It takes the descriptor over and closes it, also
-// when it fails. Adding a segment again does nothing: its id never names another one.
+// Add checks the descriptor of a segment that another process created, and maps the segment. It always closes the
+// descriptor. Adding a segment again does nothing, because segment ids are never reused.
 func (m *Mapper) Add(segment uint32, f *os.File, length uint64) error {
 	return m.mapFile(segment, f, length, Check)
 }
 
-// AddFile is Add for a file on disk, which has no seals: the node that made it says so, and never shortens it.
+// AddFile is like Add for a file on disk, which cannot be sealed. It relies on the node that created the file never to
+// truncate it.
 func (m *Mapper) AddFile(segment uint32, f *os.File, length uint64) error {
 	return m.mapFile(segment, f, length, checkFile)
 }
@@ -109,8 +111,8 @@ func (m *Mapper) replace(change func(map[uint32]*mapping)) {
 	m.table.Store(&t)
 }
 
-// View returns a window on a block, which the caller must Release, once. The Go collector does not know of it: a slice of it must
-// not be used after Release.
+// View returns a view of a block. The caller must call Release exactly once. The garbage collector does not track the
+// memory, so no slice of it may be used after Release.
 func (m *Mapper) View(b Block) (View, error) {
 	mp, err := m.find(b)
 	if err != nil {
@@ -119,7 +121,7 @@ func (m *Mapper) View(b Block) (View, error) {
 	return View{m: mp, bytes: mp.data[b.Offset:b.End():b.End()]}, nil
 }
 
-// find returns the mapping of a block, with one view more that the caller has to take off.
+// find returns the mapping of a block and increments its view count. The caller must decrement the count.
 func (m *Mapper) find(b Block) (*mapping, error) {
 	mp := (*m.table.Load())[b.Segment]
 	if mp == nil {
@@ -134,10 +136,11 @@ func (m *Mapper) find(b Block) (*mapping, error) {
 	return mp, nil
 }
 
-// Bytes returns the object. Writing to it ends the process.
+// Bytes returns the object. Writing to it crashes the process.
 func (v View) Bytes() []byte { return v.bytes }
 
-// Release ends the view. The error is that of unmapping a segment that was dropped before, if this was its last view.
+// Release releases the view. If this is the last view of a dropped segment, Release unmaps the segment and returns any
+// error from that.
 func (v View) Release() error {
 	if v.m == nil {
 		return nil
@@ -153,15 +156,15 @@ func (mp *mapping) begin() (ok bool, err error) {
 	return true, nil
 }
 
-// add changes the count of views and unmaps the segment when it was dropped and the last view went.
+// add changes the view count. If the segment was dropped and no view remains, add unmaps it.
 func (mp *mapping) add(n int64) error {
 	if mp.views.Add(n) != dropped || !mp.unmapped.CompareAndSwap(false, true) {
 		return nil
 	}
-	return errors.Join(mp.closeBench(), os.NewSyscallError("munmap", unix.Munmap(mp.data)))
+	return errors.Join(mp.closeStaging(), os.NewSyscallError("munmap", unix.Munmap(mp.data)))
 }
 
-// Drop forgets a segment: because the node says that it is gone. Its memory stays mapped while views of it live.
+// Drop removes a segment that the node has reported as gone. Its memory stays mapped until its last view is released.
 func (m *Mapper) Drop(segment uint32) error {
 	m.mu.Lock()
 	mp := (*m.table.Load())[segment]
@@ -180,7 +183,7 @@ func (m *Mapper) Drop(segment uint32) error {
 // Len returns how many segments are mapped and not dropped.
 func (m *Mapper) Len() int { return len(*m.table.Load()) }
 
-// Close drops all segments. Views that live stay valid until they are released.
+// Close drops all segments. Existing views stay valid until they are released.
 func (m *Mapper) Close() error {
 	m.mu.Lock()
 	m.closed = true

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// addressOf returns where a slice lies.
+// addressOf returns the address of a slice's first byte.
 func addressOf(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
 
 // mapped returns a Mapper with a segment 1 of the given length.

@@ -14,17 +14,18 @@ import (
 	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// neededSeals are those without which a reader is in danger: a file that shrinks kills whoever reads behind its new end.
+// neededSeals are the seals that protect readers. If a file shrinks, a process that reads beyond its new end gets
+// SIGBUS.
 const neededSeals = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_SEAL
 
-// kernel is what the running kernel offers, found out once by trying.
+// kernel describes the features of the running kernel, which are probed once.
 type kernel struct {
-	// flags of memfd_create.
+	// flags are the supported flags of memfd_create.
 	flags int
-	// seals that it can set while a writable mapping exists. Without F_SEAL_FUTURE_WRITE (before Linux 5.1, or gVisor) readers are
-	// kept from writing by their own read-only mappings only.
+	// seals are the seals that can be set while a writable mapping exists. Without F_SEAL_FUTURE_WRITE (before Linux
+	// 5.1, or on gVisor), only their own read-only mappings keep readers from writing.
 	seals int
-	// hugeByFault says that huge pages come with a fault on an advised mapping only, and never with fallocate.
+	// hugeByFault means that only a fault on an advised mapping allocates huge pages, and fallocate does not.
 	hugeByFault bool
 }
 
@@ -39,7 +40,7 @@ var probe = sync.OnceValues(func() (kernel, error) {
 		return k, fmt.Errorf("%w: %w", ErrUnsupported, os.NewSyscallError("memfd_create", err))
 	}
 	f := os.NewFile(uintptr(fd), "mobula-probe")
-	defer f.Close() //nolint:errcheck // an empty file of our own has nothing to lose
+	defer f.Close() //nolint:errcheck // the file is empty, so no data can be lost
 	k.seals = neededSeals | unix.F_SEAL_FUTURE_WRITE
 	if setSeals(f, unix.F_SEAL_FUTURE_WRITE) != nil {
 		k.seals = neededSeals
@@ -52,7 +53,7 @@ var probe = sync.OnceValues(func() (kernel, error) {
 	return k, nil
 })
 
-// memfd is memfd_create, again after signals.
+// memfd calls memfd_create, and retries if a signal interrupts it.
 func memfd(name string, flags int) (fd int, err error) {
 	err = retry(func() error {
 		fd, err = unix.MemfdCreate(name, flags)
@@ -86,11 +87,11 @@ func setSeals(f *os.File, seals int) error {
 	return os.NewSyscallError("fcntl F_ADD_SEALS", err)
 }
 
-// finish keeps everybody from writing to a file, whatever descriptor they have.
+// finish seals a file against all writes, through any descriptor.
 func finish(f *os.File) error { return setSeals(f, neededSeals|unix.F_SEAL_WRITE) }
 
-// checkSeals refuses a file whose length or writability may still change, and files whose pages may be missing when they are read
-// though the file is sealed (those of hugetlbfs).
+// checkSeals refuses a file whose length or writability may still change. It also refuses files outside tmpfs, because
+// on hugetlbfs a read can fail for lack of pages although the file is sealed.
 func checkSeals(f *os.File) error {
 	k, err := probe()
 	if err != nil {
@@ -101,7 +102,7 @@ func checkSeals(f *os.File) error {
 		return fmt.Errorf("%w: %w", ErrUntrusted, os.NewSyscallError("fcntl F_GET_SEALS", err))
 	}
 	if seals&unix.F_SEAL_WRITE != 0 {
-		seals |= unix.F_SEAL_FUTURE_WRITE // the stronger of the two
+		seals |= unix.F_SEAL_FUTURE_WRITE // F_SEAL_WRITE is the stronger seal.
 	}
 	if missing := k.seals &^ seals; missing != 0 {
 		return fmt.Errorf("%w: seals are %#x, without %#x", ErrUntrusted, seals, missing)
@@ -116,12 +117,13 @@ func checkSeals(f *os.File) error {
 	return nil
 }
 
-// advise asks for huge pages: nothing where the administrator has not enabled them for shared memory, four times faster first
-// puts where they are. Refusal costs nothing.
+// advise asks for huge pages. If the administrator has enabled them for shared memory, the first puts are four times as
+// fast. Otherwise the call has no effect, so its error is ignored.
 func advise(data []byte) { _ = unix.Madvise(data, unix.MADV_HUGEPAGE) }
 
-// back puts memory behind [offset, offset+n) of the file and maps it, so that no access can fail and none is slow. fallocate before
-// the populating faults takes a tenth to a fifth less processor time than the faults alone; it is left out where it would keep huge pages away.
+// back allocates memory for [offset, offset+n) of the file and faults it in, so that no later access fails or is slow.
+// Calling fallocate first takes 10 to 20 percent less CPU time than the faults alone. It is skipped where it would
+// prevent huge pages.
 func back(f *os.File, data []byte, offset, n uint64) error {
 	k, err := probe()
 	if err != nil {
@@ -136,7 +138,7 @@ func back(f *os.File, data []byte, offset, n uint64) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoMemory, os.NewSyscallError("fallocate", err))
 	}
-	// EINVAL is a kernel before 5.14: the memory is there, the first touch maps it.
+	// Kernels before 5.14 return EINVAL. The memory is already allocated, and the first access maps it.
 	if err := populate(data, offset, n); err != nil && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("%w: %w", ErrNoMemory, os.NewSyscallError("madvise MADV_POPULATE_WRITE", err))
 	}

@@ -8,8 +8,9 @@ import (
 	"os"
 )
 
-// createFile makes a file in the temporary directory that is unlinked at once. Nothing can be sealed here: that nobody shrinks the
-// file, or writes what is not his, rests on its name being gone and on the processes of one job trusting each other.
+// createFile creates a file in the temporary directory and unlinks it at once. This back end has no seals, so any
+// process with the descriptor could truncate or overwrite the file. Safety relies on the file having no name, and on
+// the processes of a job trusting each other.
 func createFile(name string) (*os.File, error) {
 	f, err := os.CreateTemp("", name+"-*")
 	if err != nil {
@@ -32,7 +33,7 @@ func advise([]byte) {}
 // zeros is what back writes.
 var zeros [stepBytes]byte
 
-// back takes room on the disk by writing zeros, so that a full disk is an error and not a signal.
+// back allocates disk space by writing zeros, so that a full disk causes an error instead of a signal.
 func back(f *os.File, _ []byte, offset, n uint64) error {
 	for n > 0 {
 		k, err := f.WriteAt(zeros[:min(n, uint64(len(zeros)))], int64(offset))

@@ -6,8 +6,9 @@ import (
 	"os"
 )
 
-// NodeAllocated is a segment that a node creates for a process that can write files but has no way to make or map one. It holds a single object. Until Finish
-// its length can change and its writer alone knows of it; from then on it is as safe to read as any other.
+// NodeAllocated is a segment that a node creates for a process that can write files but cannot create or map a segment.
+// It holds a single object. Before Finish, its length can change and only its writer knows about it. After Finish, it
+// is as safe to read as any other segment.
 type NodeAllocated struct {
 	file   *os.File
 	length uint64
@@ -31,8 +32,8 @@ func AllocateForWriter(name string, length uint64) (NodeAllocated, error) {
 // File returns the segment's descriptor. Closing it releases the segment.
 func (l NodeAllocated) File() *os.File { return l.file }
 
-// Finish ends the writing: from now on nobody can change the segment, its writer included. The error wraps ErrUntrusted when it has not the length that
-// it was made with.
+// Finish seals the segment, so that no process can change it, including its writer. If the segment's length has changed
+// since its creation, the error wraps ErrUntrusted.
 func (l NodeAllocated) Finish() error {
 	if err := finish(l.file); err != nil {
 		return fmt.Errorf("finish a node-allocated segment: %w", err)

@@ -1,12 +1,15 @@
 // Package segment is the shared memory of a node: memfd segments that one process writes and others map read-only.
 //
-// A process that puts objects has one Writer. It asks the node manager for segments, allocates objects inside them and reuses the
-// space, and with it the pages, when the node manager says that an object is freed. A process that reads has one Mapper, which
-// keeps every segment mapped once and hands out views. Neither talks to the network: Granter is how a Writer reaches its node.
+// A process that puts objects has one Writer. The Writer asks the node manager for segments and allocates objects
+// inside them. When the node manager reports that an object is freed, the Writer reuses its space and pages. A process
+// that reads objects has one Mapper, which maps each segment once and returns views. Neither uses the network: a Writer
+// reaches its node through a Granter.
 //
-// No reader can be killed by a writer: a segment is sealed against shrinking before its descriptor leaves the process, and every
-// page that an object lies on is backed by memory before the object's buffer is handed out, so that a full machine is an error at
-// the allocation and never a SIGBUS at the first touch. Check is what a receiver of a descriptor calls before it trusts one.
+// A writer cannot crash a reader, because a segment is sealed against shrinking before its descriptor leaves the
+// process. The receiver of a descriptor must call Check before it uses the segment.
+//
+// All pages of an object are backed by memory before its buffer is returned. So if the machine is out of memory, the
+// allocation returns an error, and the first access never raises SIGBUS.
 //
 // No two locks of this package are ever held together. docs/adr/0002-segments.md has the decisions and the measurements.
 package segment
@@ -26,11 +29,13 @@ const (
 	PageBytes = 4 << 10
 	// DefaultBytes is the length of a segment that many objects share.
 	DefaultBytes = 64 << 20
-	// LengthMax is the longest segment: 1 TiB, far beyond any machine's share, and far from where sums of lengths overflow.
+	// LengthMax is the maximum length of a segment. 1 TiB is more than a segment needs, and sums of such lengths do not
+	// overflow.
 	LengthMax = 1 << 40
-	// pieceBytes is how much memory is taken from the system at a time: 1 to 2 ms, so that whoever waits for a piece waits briefly.
+	// pieceBytes is how much memory is allocated at a time. A piece takes 1 to 2 ms, which bounds the wait for it.
 	pieceBytes = 4 << 20
-	// stepBytes is the least that a segment grows by: half a millisecond of page faults for the first small object.
+	// stepBytes is the unit by which a segment's memory grows. It costs the first small object half a millisecond of
+	// page faults.
 	stepBytes = 1 << 20
 )
 
@@ -39,7 +44,7 @@ var (
 	ErrClosed = errors.New("closed")
 	// ErrNoMemory means that the machine has no memory for the object: nothing was allocated.
 	ErrNoMemory = errors.New("machine has no memory left for the object store")
-	// ErrUntrusted means that a descriptor is not a segment that can be read without danger: the peer is broken or hostile.
+	// ErrUntrusted means that a descriptor is not a segment that is safe to read. The peer is faulty or malicious.
 	ErrUntrusted = errors.New("descriptor is not a sealed segment of the announced length")
 	// ErrUnsupported means that this kernel cannot make segments.
 	ErrUnsupported = errors.New("kernel has no sealed shared memory")
@@ -55,7 +60,7 @@ type Block struct {
 	Size uint64
 }
 
-// End returns the first byte behind the block.
+// End returns the offset of the first byte after the block.
 func (b Block) End() uint64 { return b.Offset + b.Size }
 
 // String returns the block as segment[offset:end].
@@ -68,17 +73,17 @@ func RoundUp(size uint64) uint64 { return (size + PageBytes - 1) &^ (PageBytes -
 type Segment struct {
 	file *os.File
 	data []byte
-	// backed is how many bytes from the start have memory behind them.
+	// backed is the length of the prefix that is backed by memory.
 	backed atomic.Uint64
 
-	growMu sync.Mutex // held while memory is taken or the mapping goes
+	growMu sync.Mutex // held while memory is allocated or the segment is unmapped
 	closed bool       // guarded by growMu
-	// back takes memory for a piece that starts on a page; tests replace it.
+	// back allocates memory for a piece that starts at a page boundary. Tests replace it.
 	back func(offset, n uint64) error
 }
 
-// Create makes a segment of a length that is rounded up to whole pages, sealed, with no memory behind it yet. The name is for
-// people who look at /proc.
+// Create creates a sealed segment that is not yet backed by memory. The length is rounded up to whole pages. The name
+// only identifies the segment in /proc.
 func Create(name string, length uint64) (*Segment, error) {
 	if length == 0 || length > LengthMax {
 		return nil, fmt.Errorf("create segment %s: length %d is not between 1 and %d", name, length, uint64(LengthMax))
@@ -114,22 +119,25 @@ func newSegment(f *os.File, length uint64) (*Segment, error) {
 	return s, nil
 }
 
-// File returns the segment's descriptor, for sending it to others. It belongs to the segment and ends with it.
+// File returns the segment's descriptor, which can be sent to other processes. The segment owns it, and Close closes
+// it.
 func (s *Segment) File() *os.File { return s.file }
 
 // Len returns the length in bytes.
 func (s *Segment) Len() uint64 { return uint64(len(s.data)) }
 
-// Backed returns how many bytes from the start have memory behind them.
+// Backed returns the length of the prefix that is backed by memory.
 func (s *Segment) Backed() uint64 { return s.backed.Load() }
 
-// bytes returns the bytes of [offset, offset+size), which the caller may write once Back covers them, without room to append.
+// bytes returns [offset, offset+size) as a slice without spare capacity. The caller may write to it once Back has
+// covered the range.
 func (s *Segment) bytes(offset, size uint64) []byte {
 	return s.data[offset : offset+size : offset+size]
 }
 
-// Back takes memory from the system until the first n bytes of the segment have it. Several threads share a long stretch, because
-// the kernel's page faults are what bounds it. An error wraps ErrNoMemory when the machine is full, and then nothing is lost.
+// Back allocates memory for at least the first n bytes of the segment. A long range is split between threads, because
+// page faults limit the speed. If the machine is out of memory, the error wraps ErrNoMemory and the segment stays
+// usable.
 func (s *Segment) Back(n uint64) error {
 	if n <= s.backed.Load() {
 		return nil
@@ -161,8 +169,8 @@ func (s *Segment) Back(n uint64) error {
 	return nil
 }
 
-// Close unmaps the segment and closes its descriptor. Nothing may use its bytes any more. The memory goes back to the system when
-// the last process that maps it or has its descriptor lets go.
+// Close unmaps the segment and closes its descriptor. Its bytes must not be used afterwards. The kernel frees the
+// memory when no process has a mapping or a descriptor of the segment.
 func (s *Segment) Close() error {
 	s.growMu.Lock()
 	defer s.growMu.Unlock()
@@ -173,8 +181,8 @@ func (s *Segment) Close() error {
 	return errors.Join(os.NewSyscallError("munmap", unix.Munmap(s.data)), s.file.Close())
 }
 
-// Check reports whether a descriptor that came from another process is a segment of exactly the given length that can be mapped
-// and read without danger. An error wraps ErrUntrusted.
+// Check verifies that a descriptor from another process is a segment of exactly the given length, and that it is safe
+// to map and read. If it is not, the error wraps ErrUntrusted.
 func Check(f *os.File, length uint64) error {
 	if err := checkFile(f, length); err != nil {
 		return err
@@ -182,7 +190,7 @@ func Check(f *os.File, length uint64) error {
 	return checkSeals(f)
 }
 
-// checkFile is what can be checked of a file that has no seals.
+// checkFile checks the type and the length of a file.
 func checkFile(f *os.File, length uint64) error {
 	if length == 0 || length > LengthMax || length%PageBytes != 0 {
 		return fmt.Errorf("%w: length %d", ErrUntrusted, length)

@@ -75,7 +75,7 @@ func TestReaderCanNeitherWriteNorResize(t *testing.T) {
 	}
 }
 
-func TestCheckRefusesWhatMayKillAReader(t *testing.T) {
+func TestCheckRefusesUnsafeDescriptors(t *testing.T) {
 	t.Parallel()
 	const length = 1 << 20
 	made := func(flags, seals int) func(*testing.T) *os.File {
@@ -181,7 +181,7 @@ func TestMemoryIsBackedBeforeUseAndNotLongBefore(t *testing.T) {
 
 func TestFullMachineIsAnErrorAndNotASignal(t *testing.T) {
 	t.Parallel()
-	// Huge pages of a pool that is empty are memory that is not there, whatever else the machine does.
+	// An empty pool of huge pages simulates a machine without free memory, regardless of the machine's load.
 	fd, err := unix.MemfdCreate("mobula-test", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING|unix.MFD_HUGETLB|unix.MFD_HUGE_2MB)
 	if err != nil {
 		t.Skip("this kernel has no huge pages")
@@ -240,18 +240,18 @@ func TestClosedSegmentsLeaveNothingBehind(t *testing.T) {
 		must(t, w.Seal(b))
 		must(t, m.Add(b.Segment, dup(t, n.announced[b.Segment]), n.length[b.Segment]))
 	}
-	if fds, maps := traces(t, name); fds != 3 || maps != 6 {
+	if fds, maps := countOpen(t, name); fds != 3 || maps != 6 {
 		t.Errorf("%d descriptors and %d mappings, want 3 and 6", fds, maps)
 	}
 	must(t, w.Close())
 	must(t, m.Close())
-	if fds, maps := traces(t, name); fds != 0 || maps != 0 {
+	if fds, maps := countOpen(t, name); fds != 0 || maps != 0 {
 		t.Errorf("%d descriptors and %d mappings are left", fds, maps)
 	}
 }
 
-// traces counts the descriptors and mappings of this process whose name contains a word.
-func traces(tb testing.TB, word string) (fds, maps int) {
+// countOpen counts the descriptors and mappings of this process whose name contains a word.
+func countOpen(tb testing.TB, word string) (fds, maps int) {
 	tb.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
 	must(tb, err)
@@ -288,7 +288,7 @@ func connOf(tb testing.TB, f *os.File) *net.UnixConn {
 	return c.(*net.UnixConn) //nolint:errcheck // the socket pair is one of Unix sockets
 }
 
-// sendSegment passes a descriptor and receiveSegment gets one, with a word beside it.
+// sendSegment sends a descriptor with a short text. receiveSegment receives both.
 func sendSegment(c *net.UnixConn, word string, f *os.File) error {
 	_, _, err := c.WriteMsgUnix([]byte(word), unix.UnixRights(int(f.Fd())), nil)
 	return err
@@ -327,7 +327,7 @@ func TestAnotherProcessReadsAndCannotWrite(t *testing.T) {
 	if got := string(answer[:k]); got != "read" {
 		t.Errorf("the reader says: %s", got)
 	}
-	// It then writes to the object, which must end it, and only it.
+	// The reader then writes to the object. That must crash the reader and leave the object unchanged.
 	var exit *exec.ExitError
 	if err := cmd.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		t.Errorf("the reader that wrote ended with %v, want a fatal error", err)

@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// aheadMax is how far pages are faulted in ahead of use at most: one shared segment.
+// aheadMax limits how many bytes are faulted in ahead of use. It is the length of one shared segment.
 const aheadMax = DefaultBytes
 
-// Trim gives empty segments back until those that remain empty have at most keep bytes, those that are empty longest first, and
-// returns how many bytes went. Call it with 0 when the node asks to collect.
+// Trim returns empty segments to the node until the remaining empty segments total at most keep bytes. It starts with
+// the segment that has been empty longest, and reports how many bytes it released. Call Trim(0) when the node asks the
+// process to release memory.
 func (w *Writer) Trim(keep uint64) (uint64, error) {
 	w.mu.Lock()
 	gone := w.takeEmpty(keep, time.Time{})
@@ -18,8 +19,8 @@ func (w *Writer) Trim(keep uint64) (uint64, error) {
 	return w.giveBack(gone)
 }
 
-// takeEmpty removes empty segments, those that are empty longest first, until the rest has at most keep bytes, and then those that
-// are empty since a time before the given one. mu is held.
+// takeEmpty removes empty segments until the remaining empty segments total at most keep bytes. It starts with the
+// segment that has been empty longest. It also removes all segments that became empty before since. mu is held.
 func (w *Writer) takeEmpty(keep uint64, since time.Time) []*arena {
 	var gone []*arena
 	for w.emptyBytes > 0 {
@@ -38,7 +39,8 @@ func (w *Writer) takeEmpty(keep uint64, since time.Time) []*arena {
 	return gone
 }
 
-// giveBack unmaps segments that were taken out and then tells the node, so that the node never counts memory as free that is not.
+// giveBack unmaps removed segments and then notifies the node. In this order, the node never counts mapped memory as
+// free.
 func (w *Writer) giveBack(gone []*arena) (uint64, error) {
 	var bytes uint64
 	var errs []error
@@ -61,7 +63,7 @@ func (w *Writer) armIdle() {
 	w.idle = time.AfterFunc(w.cfg.IdleAfter, w.onIdle)
 }
 
-// onIdle gives back what has been empty for IdleAfter.
+// onIdle releases the segments that have been empty for IdleAfter.
 func (w *Writer) onIdle() {
 	defer w.background.Done()
 	w.mu.Lock()
@@ -73,12 +75,12 @@ func (w *Writer) onIdle() {
 	gone := w.takeEmpty(^uint64(0), time.Now().Add(-w.cfg.IdleAfter+time.Nanosecond))
 	w.armIdle()
 	w.mu.Unlock()
-	// A segment that cannot be unmapped is mapped for good: nothing that anybody could do about it, and the node was told.
+	// If a segment cannot be unmapped, it stays mapped. There is no remedy, and the node is notified in either case.
 	_, _ = w.giveBack(gone)
 }
 
-// prefault starts faulting pages in ahead when a large object was put at the end of what is backed. A process that puts none never
-// has more memory than it uses; one that does has at most twice that.
+// prefault starts to fault in pages in the background after a large object was allocated in a shared segment. A process
+// that puts no large objects allocates no memory ahead of use. For other processes, arena.target sets the amount.
 func (w *Writer) prefault(a *arena, size uint64) {
 	if a.space == nil || w.cfg.PrefaultFrom < 0 || size < uint64(w.cfg.PrefaultFrom) {
 		return
@@ -92,14 +94,15 @@ func (w *Writer) prefault(a *arena, size uint64) {
 	w.background.Go(w.runAhead)
 }
 
-// target returns how much of the segment shall be backed: as much again as is used. Writer.mu is held.
+// target returns how much of the segment should be backed: the used bytes, plus the same amount ahead. The amount ahead
+// is at least pieceBytes and at most aheadMax. Writer.mu is held.
 func (a *arena) target() uint64 {
 	used := uint64(a.space.top) * PageBytes
 	return min(used+min(max(used, pieceBytes), aheadMax), a.segment.Len())
 }
 
-// runAhead backs a segment piece by piece until it has caught up. An error ends it: whoever needs the memory will see the error
-// himself, and a segment that was given back meanwhile is closed.
+// runAhead backs a segment piece by piece until it reaches the target. It stops at an error without reporting it.
+// Either the segment was released meanwhile, or the allocation that needs the memory will get the same error.
 func (w *Writer) runAhead() {
 	for {
 		w.mu.Lock()

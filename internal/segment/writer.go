@@ -14,28 +14,28 @@ import (
 const (
 	// DefaultKeepWarmBytes lets two objects of a gigabyte alternate without ever touching a fresh page.
 	DefaultKeepWarmBytes = 2 << 30
-	// DefaultIdleAfter is longer than a program thinks between two steps, and short enough that memory does not lie idle.
+	// DefaultIdleAfter is longer than a typical pause between two steps of a program, but releases unused memory soon.
 	DefaultIdleAfter = 30 * time.Second
-	// DefaultPrefaultFrom is the smallest object that is worth faulting pages in ahead.
+	// DefaultPrefaultFrom is the smallest object size for which pre-faulting pays off.
 	DefaultPrefaultFrom = 1 << 20
 )
 
-// Grant is the node manager's leave to create one segment.
+// Grant is the node manager's permission to create one segment.
 type Grant struct {
-	// Segment is the id that the segment shall have.
+	// Segment is the id of the new segment.
 	Segment uint32
-	// Length is how long the segment shall be, in bytes.
+	// Length is the length of the new segment, in bytes.
 	Length uint64
 }
 
-// Granter is the node manager, as a Writer sees it. Its methods are called from the goroutines that call the Writer, without any
-// lock held, and may overlap.
+// Granter is the Writer's interface to the node manager. Its methods may be called concurrently, by the goroutines that
+// call the Writer and by the Writer's idle timer. No lock is held during a call.
 type Granter interface {
-	// Grant asks for a segment with room for an object of size bytes, and waits for it. When ctx ends first the request is
-	// withdrawn, and a grant that crosses the withdrawal is given back.
+	// Grant asks for a segment with room for an object of size bytes, and waits for it. If ctx ends first, the request
+	// is cancelled. A grant that arrives after the cancellation must be given back.
 	Grant(ctx context.Context, size uint64) (Grant, error)
-	// Announce passes the segment's descriptor to the node, before any later message. It is the Writer's, and only sure to be open
-	// during the call: an implementation that sends later sends a duplicate.
+	// Announce passes the segment's descriptor to the node, before any later message. The Writer owns the descriptor
+	// and may close it after the call. An implementation that sends it later must duplicate it.
 	Announce(g Grant, f *os.File) error
 	// GiveBack tells the node that the segment will not be used again. It must not call the Writer.
 	GiveBack(segment uint32)
@@ -45,11 +45,12 @@ type Granter interface {
 type WriterConfig struct {
 	// Name is the start of the segments' names in /proc; "mobula" if empty.
 	Name string
-	// KeepWarmBytes is how much empty segments may take before the one that is empty longest is given back; negative for none.
+	// KeepWarmBytes limits the total length of empty segments. Above the limit, the segment that has been empty longest
+	// is given back. A negative value keeps no empty segments.
 	KeepWarmBytes int64
-	// IdleAfter is how long a segment stays empty before it is given back, at least; at most twice as long.
+	// IdleAfter is the time after which an empty segment is given back. That can take up to twice as long.
 	IdleAfter time.Duration
-	// PrefaultFrom is the size of the smallest object that starts pre-faulting; negative for never.
+	// PrefaultFrom is the size of the smallest object that starts pre-faulting. A negative value disables pre-faulting.
 	PrefaultFrom int64
 }
 
@@ -85,13 +86,16 @@ var ErrNotAllocated = errors.New("block is not allocated")
 
 // Writer allocates objects in the segments of this process. All methods may be called from any goroutine.
 //
-// An object is allocated (its buffer is the caller's to fill), sealed (nobody writes any more) and freed. Small objects share
-// segments; an object longer than half of the segment that was granted for it has that segment alone, and so has its successor
-// there. A segment that is empty stays mapped, with its pages, for the next object, within KeepWarmBytes and IdleAfter.
+// An object is first allocated, and the caller fills its buffer. It is then sealed, which ends the writing, and finally
+// freed.
+//
+// Small objects share segments. If an object is longer than half of the segment that was granted for it, that segment
+// only ever holds one object at a time. An empty segment stays mapped and keeps its pages for the next object, within
+// the limits of KeepWarmBytes and IdleAfter.
 type Writer struct {
 	cfg     WriterConfig
 	granter Granter
-	create  func(name string, length uint64) (*Segment, error) // Create, but in tests
+	create  func(name string, length uint64) (*Segment, error) // Create, unless a test replaces it
 
 	mu         sync.Mutex
 	arenas     []*arena            // oldest first; guarded by mu
@@ -102,11 +106,11 @@ type Writer struct {
 	idle       *time.Timer         // runs while there are empty segments; guarded by mu
 	ahead      *arena              // being pre-faulted; guarded by mu
 	closed     bool                // guarded by mu
-	background sync.WaitGroup      // the pre-faulting goroutine and the idle timer's; Add is guarded by mu
-	closing    map[*arena]struct{} // closed with buffers that are still being filled; guarded by mu
+	background sync.WaitGroup      // counts the pre-faulting goroutine and the idle timer; Add is guarded by mu
+	closing    map[*arena]struct{} // segments whose buffers were still being filled at Close; guarded by mu
 }
 
-// arena is a segment and what is allocated in it. Its fields but segment are guarded by Writer.mu.
+// arena is a segment with its allocations. All fields except segment are guarded by Writer.mu.
 type arena struct {
 	id         uint32
 	segment    *Segment
@@ -114,7 +118,7 @@ type arena struct {
 	solo       uint64   // size of that object, 0 when the segment is empty
 	soloState  state
 	objects    int
-	filling    int // of objects
+	filling    int // the number of objects that are not sealed yet
 	emptySince time.Time
 }
 
@@ -151,7 +155,7 @@ func checkSize(size uint64) error {
 	return nil
 }
 
-// back puts memory behind a block that was just placed.
+// back allocates memory for a block that was just placed, and returns the block with its buffer.
 func (w *Writer) back(a *arena, b Block) (Block, []byte, error) {
 	if err := a.segment.Back(b.End()); err != nil {
 		err = errors.Join(fmt.Errorf("allocate object of %d bytes: %w", b.Size, err), w.Free(b))
@@ -162,8 +166,8 @@ func (w *Writer) back(a *arena, b Block) (Block, []byte, error) {
 	return b, a.segment.bytes(b.Offset, b.Size), nil
 }
 
-// place finds room for an object. Freed space of any segment, the oldest first so that the younger ones can empty, comes before
-// space that was never used. mu is held.
+// place finds space for an object. It prefers freed space in any segment to space that was never used. It tries the
+// oldest segments first, so that newer segments can become empty. mu is held.
 func (w *Writer) place(size uint64) (*arena, Block, bool) {
 	pages := uint32(RoundUp(size) / PageBytes)
 	var solo *arena
@@ -174,33 +178,34 @@ func (w *Writer) place(size uint64) (*arena, Block, bool) {
 			}
 		} else if a.fits(size) {
 			if page, ok := a.space.reuse(pages); ok {
-				return a, w.took(a, page, size), true
+				return a, w.recordAllocation(a, page, size), true
 			}
 		}
 	}
 	if solo != nil {
 		solo.solo, solo.soloState = size, filling
-		return solo, w.took(solo, 0, size), true
+		return solo, w.recordAllocation(solo, 0, size), true
 	}
 	for _, a := range w.arenas {
 		if a.space != nil && a.fits(size) {
 			if page, ok := a.space.extend(pages); ok {
-				return a, w.took(a, page, size), true
+				return a, w.recordAllocation(a, page, size), true
 			}
 		}
 	}
 	return nil, Block{}, false
 }
 
-// fits reports whether a shared segment is for objects of the size at all.
+// fits reports whether an object of this size is small enough for a shared segment.
 func (a *arena) fits(size uint64) bool { return size <= a.segment.Len()/2 }
 
-// suits reports whether an empty segment for one object is good for one of the size: at most half of it is wasted.
+// suits reports whether a single-object segment is empty, and an object of this size would fit and fill more than half
+// of it.
 func (a *arena) suits(size uint64) bool {
 	return a.solo == 0 && size <= a.segment.Len() && size > a.segment.Len()/2
 }
 
-func (w *Writer) took(a *arena, page uint32, size uint64) Block {
+func (w *Writer) recordAllocation(a *arena, page uint32, size uint64) Block {
 	if a.objects == 0 {
 		w.emptyBytes -= a.segment.Len()
 	}
@@ -209,8 +214,8 @@ func (w *Writer) took(a *arena, page uint32, size uint64) Block {
 	return Block{Segment: a.id, Offset: uint64(page) * PageBytes, Size: size}
 }
 
-// AddSegment creates the segment that the node granted for an object of size bytes, announces it, and gives its room to those who
-// wait for some. When it fails the grant has been given back.
+// AddSegment creates the segment that the node granted for an object of size bytes, announces it, and serves waiters
+// from it. If the segment cannot be created, the grant is given back.
 func (w *Writer) AddSegment(g Grant, size uint64) error {
 	s, err := w.create(fmt.Sprintf("%s-%d", w.cfg.Name, g.Segment), g.Length)
 	if err != nil {
@@ -239,7 +244,7 @@ func (w *Writer) AddSegment(g Grant, size uint64) error {
 	return nil
 }
 
-// Seal says that the object is complete: nobody writes to its memory any more.
+// Seal marks an object as complete. Its memory must not be written afterwards.
 func (w *Writer) Seal(b Block) error {
 	w.mu.Lock()
 	a := w.arenaOf(b)
@@ -280,8 +285,8 @@ func (b Block) pages() (first, n uint32, ok bool) {
 	return uint32(b.Offset / PageBytes), uint32(RoundUp(b.Size) / PageBytes), true
 }
 
-// Free gives an object's space back for reuse: because the node says that the object is freed, or because it was never sealed and
-// the caller does not write to its memory any more. It may give back an empty segment, to which it tells the Granter.
+// Free releases an object's space for reuse. Call it when the node reports that the object is freed, or to abandon an
+// unsealed object that is no longer being written. Free may give empty segments back to the Granter.
 func (w *Writer) Free(b Block) error {
 	w.mu.Lock()
 	a := w.arenaOf(b)
@@ -350,8 +355,9 @@ func (w *Writer) Segments() (n int, length, empty uint64) {
 	return len(w.arenas), length, w.emptyBytes
 }
 
-// Close ends the Writer: those who wait get ErrClosed, the segments are unmapped, at once or when the last buffer that is being
-// filled in them is sealed or freed. The Granter is not told: its session is over. It returns the first error.
+// Close closes the Writer and unmaps its segments. Waiting calls get ErrClosed. A segment with buffers that are still
+// being filled is unmapped when the last of them is sealed or freed. The Granter is not notified, because its session
+// is over. Close returns the joined errors of all segments.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	if w.closed {
@@ -389,7 +395,8 @@ func (w *Writer) Close() error {
 	return errors.Join(errs...)
 }
 
-// lastOfClosing reports, once, that nothing is being filled any more in a segment that outlived Close. mu is held.
+// lastOfClosing reports whether a segment that outlived Close has no unsealed objects left. If so, it removes the
+// segment, so it returns true only once. mu is held.
 func (w *Writer) lastOfClosing(a *arena) bool {
 	if _, ok := w.closing[a]; !ok || a.filling > 0 {
 		return false

@@ -129,7 +129,7 @@ func TestWriterReusesTheSamePagesLastInFirstOut(t *testing.T) {
 	}
 }
 
-func TestObjectLongerThanHalfASegmentHasItAlone(t *testing.T) {
+func TestObjectLongerThanHalfASegmentDoesNotShareIt(t *testing.T) {
 	t.Parallel()
 	w := newTestWriter(t, WriterConfig{}, newNode(1<<20, 1<<40))
 	large, _ := acquire(t, w, 600<<10)
@@ -213,12 +213,12 @@ func TestManyWaitersForSharedSpaceAskOnce(t *testing.T) {
 			wg.Go(func() { acquire(t, w, 10<<10) }) // 3 pages: 85 in a segment
 		}
 		synctest.Wait()
-		if got := n.questions(); got != 1 {
+		if got := n.requestCount(); got != 1 {
 			t.Errorf("%d requests for one segment", got)
 		}
 		n.grow(1 << 20)
 		synctest.Wait()
-		if got := n.questions(); got != 2 {
+		if got := n.requestCount(); got != 2 {
 			t.Errorf("%d requests for two segments", got)
 		}
 		n.grow(1 << 20)
@@ -226,7 +226,7 @@ func TestManyWaitersForSharedSpaceAskOnce(t *testing.T) {
 	})
 }
 
-func TestWaiterIsServedByWhatIsFreedInItsOwnProcess(t *testing.T) {
+func TestWaiterIsServedByLocallyFreedSpace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		for _, size := range []uint64{100 << 10, 600 << 10} {
@@ -279,8 +279,8 @@ func TestWaiterThatGivesUpPassesItsTurnOn(t *testing.T) {
 		for i := range cancels {
 			cancels[i](reason)
 			synctest.Wait()
-			if want := min(i+2, 3); n.questions() != want {
-				t.Errorf("%d requests after %d gave up, want %d", n.questions(), i+1, want)
+			if want := min(i+2, 3); n.requestCount() != want {
+				t.Errorf("%d requests after %d gave up, want %d", n.requestCount(), i+1, want)
 			}
 		}
 		wg.Wait()
@@ -292,7 +292,7 @@ func TestWaiterThatGivesUpPassesItsTurnOn(t *testing.T) {
 	})
 }
 
-func TestRefusedGrantIsEachWaitersOwnError(t *testing.T) {
+func TestEveryWaiterGetsTheErrorOfARefusedGrant(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(1<<20, 0)
@@ -310,7 +310,7 @@ func TestRefusedGrantIsEachWaitersOwnError(t *testing.T) {
 	})
 }
 
-func TestAcquireUnderContentionLosesNobody(t *testing.T) {
+func TestAcquireUnderContentionServesEveryCaller(t *testing.T) {
 	t.Parallel()
 	n := newNode(256<<10, 1<<20)
 	w := newTestWriter(t, WriterConfig{KeepWarmBytes: -1, PrefaultFrom: 32 << 10}, n)
@@ -337,7 +337,7 @@ func TestAcquireUnderContentionLosesNobody(t *testing.T) {
 	}
 }
 
-func TestFullMachineLeavesTheWriterWhole(t *testing.T) {
+func TestWriterStaysUsableAfterRunningOutOfMemory(t *testing.T) {
 	t.Parallel()
 	w := newTestWriter(t, WriterConfig{PrefaultFrom: -1}, newNode(8<<20, 1<<40))
 	full := true
@@ -415,7 +415,7 @@ func TestCloseKeepsMemoryThatIsBeingFilled(t *testing.T) {
 		}
 		pattern(buf1, 1)
 		must(t, w.Seal(b1))
-		pattern(buf2, 2) // would end the process if it were unmapped
+		pattern(buf2, 2) // This would crash if the buffer were unmapped.
 		must(t, w.Free(b2))
 		must(t, w.Free(b1))
 		if len(w.closing) != 1 {
@@ -440,7 +440,7 @@ func FuzzForeignBlocksAreRefused(f *testing.F) {
 		b := Block{Segment: segment, Offset: offset, Size: size}
 		sealErr, freeErr := w.Seal(b), w.Free(b)
 		mine := b == own || b == solo || b == Block{Segment: 1, Size: 5000}
-		// The Writer knows the pages of a block, not its last byte.
+		// The Writer records the pages of a block, but not its exact size.
 		near := segment == 1 && (offset == 0 || offset == own.Offset) && size > 4096 && size <= 8192
 		if (sealErr == nil || freeErr == nil) && !mine && !near {
 			t.Fatalf("accepted %v", b)
