@@ -27,11 +27,13 @@ type Child struct {
 	gone     chan struct{}
 }
 
-// Take returns the role that this process was started in, false when it was started in none. It must be called before any user code that could
-// start a process; the first call reads the descriptor and cleans the environment, later calls return the same. On an error the
-// caller must not go on as if there were no role: it calls Exit. In the role of a guard Take does not return.
+// Take returns the role in which this process was started, or false if it has no role. It must be called before any
+// user code that could start a process. The first call reads the descriptor and cleans the environment, and later calls
+// return the same result.
+//
+// After an error, the caller must call Exit instead of continuing without a role. In a guard, Take does not return.
 func Take() (*Child, bool, error) {
-	caller.Store(here())
+	caller.Store(callerStack())
 	c, err := takeOnce()
 	return c, c != nil && err == nil, err
 }
@@ -41,10 +43,11 @@ var takeOnce = sync.OnceValues(func() (*Child, error) {
 	if err != nil || c == nil {
 		return nil, err
 	}
-	// exec by descriptor leaves the descriptor's number as the name that ps shows. A nicety: systems without the file do without.
+	// After an exec by descriptor, ps shows the descriptor's number as the process name. The name is cosmetic, so an
+	// error is ignored.
 	_ = os.WriteFile("/proc/self/comm", []byte("mobula:"+string(c.Kind)), 0o600)
 	if c.Kind == KindGuard {
-		_ = c.Ready() // Fails when the node has ended already: then there is work to do.
+		_ = c.Ready() // This fails if the node has already exited, and the guard must then still clean up.
 		guard.Serve(c.conn, c.Settings[GuardPool])
 		exit(0)
 	}
@@ -77,7 +80,7 @@ func take(lookup func(string) (string, bool), unset func(string) error) (*Child,
 	return c, nil
 }
 
-// inherit opens the descriptor with the given number and keeps it from subprocesses.
+// inherit opens the descriptor with the given number, and marks it close-on-exec.
 func inherit(number string) (*net.UnixConn, error) {
 	fd, err := strconv.Atoi(number)
 	if err != nil || fd < 3 || fd > 1<<20 {
@@ -94,7 +97,7 @@ func inherit(number string) (*net.UnixConn, error) {
 	return unixConn(os.NewFile(uintptr(fd), "takeover"))
 }
 
-// receive reads the role message and checks it. Only a starter whose secret fits is told why its role is refused.
+// receive reads the role message and checks it. It sends the reason for a refusal only if the secret is correct.
 func receive(conn *net.UnixConn, kind Kind, proof string) (*Child, error) {
 	if err := conn.SetDeadline(time.Now().Add(ioTimeout)); err != nil {
 		return nil, fmt.Errorf("set deadline: %w", err)
@@ -138,26 +141,27 @@ func (c *Child) Refuse(reason string) error {
 	return nil
 }
 
-// Conn is the connection to the starter, free for a session after Ready. A session on it notices the starter's end by itself; otherwise use Gone.
+// Conn returns the connection to the starter, which can carry a session after Ready. Such a session detects the
+// starter's exit. Without a session, use Gone.
 func (c *Child) Conn() *net.UnixConn { return c.conn }
 
-// Gone returns a channel that is closed when the starter has ended. The first call begins to read the connection, which then cannot
-// carry a session.
+// Gone returns a channel that is closed when the starter exits or closes the connection. The first call starts to read
+// the connection, which then cannot carry a session.
 func (c *Child) Gone() <-chan struct{} {
 	c.goneOnce.Do(func() {
 		go func() { // Lives as long as the process or the connection.
-			_, _ = io.Copy(io.Discard, c.conn) // Every way for it to end means the same.
+			_, _ = io.Copy(io.Discard, c.conn) // An error and EOF both mean that the starter is gone.
 			close(c.gone)
 		}()
 	})
 	return c.gone
 }
 
-// EndGroup ends this process at once, and with it its process group when it leads one, as workers do: subprocesses of user code do not
-// outlive the worker. It does not return.
+// EndGroup terminates this process at once, and does not return. If the process leads a process group, as a worker
+// does, EndGroup kills the whole group, so that subprocesses of user code do not outlive the worker.
 func EndGroup(code int) {
 	if pgid, err := syscall.Getpgid(0); err == nil && pgid == os.Getpid() {
-		_ = syscall.Kill(-pgid, syscall.SIGKILL) // Reaches this process too; the exit below is for where it cannot.
+		_ = syscall.Kill(-pgid, syscall.SIGKILL) // This also kills this process. The exit below is the fallback.
 	}
 	exit(code)
 }

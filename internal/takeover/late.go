@@ -13,24 +13,28 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 )
 
-// An init function that takes the process over never returns, so what is initialised after it is missing in workers. The go command gives files
-// to the compiler in the order of their names, and those with cgo last; mobula-gen names its files so that they are the last, and puts the
-// takeover of tests into the external test package, which comes after the tested one. Two things are left to find out here, from the names of
-// functions in the executable, where the compiler calls those of a package init.0, init.1 and so on.
+// An init function that takes over the process never returns, so workers lack everything that is initialised after it.
+// The go command passes files to the compiler sorted by name, with cgo files last. mobula-gen names its files so that
+// they sort last. It puts the takeover of tests into the external test package, which is initialised after the package
+// under test.
+//
+// Late and TestsFollow check the actual order at run time. They read the function names in the executable, where the
+// init functions of a package are called init.0, init.1 and so on.
 
 // caller is the stack of the last call of Take.
 var caller atomic.Pointer[callers]
 
 type callers [16]uintptr
 
-// here returns who calls the caller of this function.
-func here() *callers {
+// callerStack returns the stack above the function that calls it.
+func callerStack() *callers {
 	var pcs callers
 	runtime.Callers(3, pcs[:])
 	return &pcs
 }
 
-// init returns the init function among the callers: its file, the beginning of its name up to the number, and that; false if there is none.
+// init finds the init function on the stack. It returns the function's file, its name without the final number, and
+// that number. ok is false if the stack has no init function.
 func (c *callers) init() (file, prefix string, number int, ok bool) {
 	frames := runtime.CallersFrames(c[:])
 	for more := true; more; {
@@ -48,8 +52,9 @@ func (c *callers) init() (file, prefix string, number int, ok bool) {
 	return "", "", 0, false
 }
 
-// Late returns the file of the init function that called Take last if other init functions of its package come after it: files that were added
-// since it was generated, or named on the command line in another order. It returns "" if there are none, or if that cannot be told.
+// Late returns the file of the init function that last called Take, if other init functions of its package run after
+// it. That happens if files were added after generation, or were listed in another order on the command line. Late
+// returns "" if no init function follows, or if the order is unknown.
 func Late(executable io.ReaderAt) string {
 	pcs := caller.Load()
 	if pcs == nil {
@@ -62,7 +67,8 @@ func Late(executable io.ReaderAt) string {
 	return file
 }
 
-// Earlier reports whether the init function that called Take last was written by a mobula-gen that knew no names behind all others.
+// Earlier reports whether the init function that last called Take was written by an older mobula-gen, whose file names
+// did not sort last.
 func Earlier() bool {
 	pcs := caller.Load()
 	if pcs == nil {
@@ -73,10 +79,11 @@ func Earlier() bool {
 	return name == "mobula_main_gen.go" || name == "mobula_main_gen_test.go"
 }
 
-// TestsFollow reports whether the caller is an init function of a program's package in its test binary, and that has an external test package with
-// init functions: the takeover of the tests is among them, and comes when all tests have been initialised.
+// TestsFollow reports whether the caller is an init function in a test binary, and its package has an external test
+// package with init functions. One of those functions then performs the takeover, after all tests have been
+// initialised.
 func TestsFollow(executable io.ReaderAt) bool {
-	_, prefix, _, ok := here().init()
+	_, prefix, _, ok := callerStack().init()
 	pkg := strings.TrimSuffix(prefix, ".init.")
 	return ok && pkg != "main" && numberedAbove(executable, pkg+"_test.init.", -1)
 }
@@ -100,12 +107,12 @@ func numberedAbove(executable io.ReaderAt, prefix string, number int) bool {
 		if err != nil {
 			return false
 		}
-		kept = copy(buf, buf[len(buf)-len(want)-digitsMax:]) // a name may lie across the end
+		kept = copy(buf, buf[len(buf)-len(want)-digitsMax:]) // A name may span two reads.
 	}
 }
 
-// functionTable returns the section of an ELF or Mach-O file of 64 bits in which the Go linker puts the names of functions; nothing if there is none.
-// Package debug/elf would do it too, and add a megabyte to every program.
+// functionTable returns the part of a 64-bit ELF or Mach-O file in which the Go linker stores function names. If there
+// is no such part, the reader is empty. It avoids debug/elf, which would add a megabyte to every program.
 func functionTable(executable io.ReaderAt) *io.SectionReader {
 	none := io.NewSectionReader(executable, 0, 0)
 	var head [64]byte
@@ -140,7 +147,7 @@ func functionTable(executable io.ReaderAt) *io.SectionReader {
 // machOFunctionTable finds the section's header by its name, among the load commands at the start of the file.
 func machOFunctionTable(executable io.ReaderAt) *io.SectionReader {
 	commands := make([]byte, 32<<10)
-	n, _ := executable.ReadAt(commands, 0) // What could be read is searched.
+	n, _ := executable.ReadAt(commands, 0) // After an error, the bytes that were read are still searched.
 	at := bytes.Index(commands[:n], []byte("__gopclntab\x00"))
 	if at < 0 || at+52 > n {
 		return io.NewSectionReader(executable, 0, 0)
@@ -149,7 +156,7 @@ func machOFunctionTable(executable io.ReaderAt) *io.SectionReader {
 	return functionNames(executable, int64(from), int64(length))
 }
 
-// functionNames narrows the section to the names. It begins with a header that says where they are.
+// functionNames returns the part of the section that holds the names. The section's header has their offsets.
 func functionNames(executable io.ReaderAt, from, length int64) *io.SectionReader {
 	var h [48]byte
 	if _, err := executable.ReadAt(h[:], from); err != nil {

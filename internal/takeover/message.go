@@ -84,7 +84,7 @@ func parseID[A ~[16]byte](s string) (A, error) {
 	return id.Parse[A](s)
 }
 
-// readBlob reads a length of four bytes and so many bytes.
+// readBlob reads a four-byte length, followed by that number of bytes.
 func readBlob(r io.Reader, limit int) ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

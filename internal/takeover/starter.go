@@ -15,7 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 )
 
-// Starter is the starter's side of one takeover. Its methods are for one goroutine, but Close may be called from any.
+// Starter is the starter's side of one takeover. Only Close may be called concurrently with other methods.
 type Starter struct {
 	role  Role
 	fd    int
@@ -23,9 +23,9 @@ type Starter struct {
 	child *os.File
 }
 
-// New makes the descriptor pair for a process that will find its end as descriptor fd. The role message is in the socket before
-// the process exists, so neither side ever waits for the other to write it. The caller starts the process with Env and File,
-// then calls Started, and Close at the end.
+// New creates the socket pair for a process that will inherit its end as descriptor fd. It writes the role message
+// before the process exists, so neither side waits for that write. The caller starts the process with Env and File,
+// then calls Started, and finally calls Close.
 func New(role Role, fd int) (*Starter, error) {
 	if fd < 3 {
 		return nil, fmt.Errorf("prepare takeover: descriptor %d is a standard stream", fd)
@@ -61,9 +61,11 @@ func (s *Starter) send(msg []byte) error {
 	return nil
 }
 
-// Prepare makes cmd start a process with the role: environment, inherited descriptor and empty standard input. After cmd.Start,
-// whether it succeeded or not, the caller calls Started. It sets no parent-death signal: that would come when the calling *thread* ends. The
-// process learns of its starter's end from Child.Gone instead.
+// Prepare configures cmd to start a process in the role. It sets the environment, the inherited descriptor and an empty
+// standard input. The caller must call Started after cmd.Start, even if that fails.
+//
+// Prepare sets no parent-death signal, because the kernel sends that signal when the calling thread exits. The process
+// detects its starter's exit with Child.Gone instead.
 func Prepare(cmd *exec.Cmd, role Role) (*Starter, error) {
 	s, err := New(role, 3+len(cmd.ExtraFiles))
 	if err != nil {
@@ -78,7 +80,7 @@ func Prepare(cmd *exec.Cmd, role Role) (*Starter, error) {
 	return s, nil
 }
 
-// Env returns the variables that the started process needs beside its own.
+// Env returns the variables to add to the environment of the started process.
 func (s *Starter) Env() []string {
 	return []string{
 		EnvRole + "=" + string(s.role.Kind),
@@ -87,19 +89,20 @@ func (s *Starter) Env() []string {
 	}
 }
 
-// File is the end of the started process. It stays owned by the Starter.
+// File returns the end of the socket pair that the started process inherits. The Starter still owns it.
 func (s *Starter) File() *os.File { return s.child }
 
-// Proof is what the started process checks the secret of its role message against, for one that does not find it in its environment.
+// Proof returns the digest of the secret. It is for a forked worker, which does not get the digest from its
+// environment.
 func (s *Starter) Proof() string { return s.role.Secret.proof() }
 
-// Secret is what the started process will present when it opens its session.
+// Secret returns the secret that the started process will present when it opens its session.
 func (s *Starter) Secret() Secret { return s.role.Secret }
 
-// Conn is the connection to the started process. After Await has returned nil it is free for a session.
+// Conn returns the connection to the started process. After Await has returned nil, the connection can carry a session.
 func (s *Starter) Conn() *net.UnixConn { return s.conn }
 
-// Started drops the starter's copy of the other end, so that the end of the process is the end of the connection.
+// Started closes the starter's copy of the inherited end, so that the connection closes when the process exits.
 func (s *Starter) Started() {
 	_ = s.child.Close() // Nothing was written through it; closing twice is harmless.
 }
@@ -151,7 +154,7 @@ func (s *Starter) readAnswer() error {
 	}
 }
 
-// Close closes both ends. The started process takes it for the end of its starter.
+// Close closes both ends. The started process treats that as the exit of its starter.
 func (s *Starter) Close() error {
 	s.Started()
 	if err := s.conn.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
@@ -162,7 +165,7 @@ func (s *Starter) Close() error {
 
 // socketPair returns the starter's end and the end to inherit, both close-on-exec.
 func socketPair() (*net.UnixConn, *os.File, error) {
-	syscall.ForkLock.RLock() // No fork between the two calls; portable where SOCK_CLOEXEC is not.
+	syscall.ForkLock.RLock() // Not every system has SOCK_CLOEXEC, so the lock prevents a fork before CloseOnExec.
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
 		syscall.CloseOnExec(fds[0])
@@ -183,7 +186,7 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	return conn, child, nil
 }
 
-// unixConn makes a connection of a descriptor and closes the file.
+// unixConn converts a file to a connection, and closes the file.
 func unixConn(f *os.File) (*net.UnixConn, error) {
 	c, err := net.FileConn(f)
 	if err := errors.Join(err, f.Close()); err != nil {

@@ -1,28 +1,34 @@
-// Package takeover is the contract between a process that starts another in a Mobula role and the process that is started:
-// the node manager and its workers, a driver and its embedded node.
+// Package takeover defines how one process starts another process in a Mobula role. The node manager starts its workers
+// in this way, and a driver starts its embedded node.
 //
-// A role is an inherited descriptor plus a one-time secret. It never comes from the command line, and nothing that
-// the environment shows is worth stealing. Clients in every language keep to this:
+// A role is passed as an inherited descriptor and a one-time secret. It never comes from the command line, and the
+// environment contains nothing secret. Clients in every language follow these rules:
 //
-//   - MOBULA_ROLE is "worker", "node", "guard" or "zygote"; MOBULA_ROLE_FD is the number of an inherited Unix stream socket;
-//     MOBULA_ROLE_PROOF is the hexadecimal SHA-256 of the secret's 32 bytes. Standard input is empty.
-//   - On the socket the started process finds one message: four bytes of length, big-endian, and so many bytes of JSON:
-//     {"version":1, "kind", "secret", "socket", "node", "job", "worker", "isolated", "settings"}; ids and secret in hexadecimal.
-//   - The process removes the three variables, marks the descriptor close-on-exec, and checks that the message's secret has
-//     the digest of MOBULA_ROLE_PROOF and that both kinds agree. Anything wrong: a sentence on standard error and exit code 3. It never goes on
-//     to run the user's program. Before that check has passed it writes nothing to a descriptor that may be someone else's.
-//   - It answers one byte 1 once it has taken over, or one byte 2, four bytes of length and a reason, when it cannot serve the role.
-//   - From then on the socket is a plain connection between the two, free for a session. Its end is the end of the starter, and the
-//     process then ends itself and its process group.
+//   - MOBULA_ROLE is "worker", "node", "guard" or "zygote". MOBULA_ROLE_FD is the number of an inherited Unix stream
+//     socket. MOBULA_ROLE_PROOF is the hexadecimal SHA-256 of the secret's 32 bytes. Standard input is empty.
+//   - The socket holds one message: a big-endian four-byte length, followed by that number of bytes of JSON. The JSON
+//     is {"version":1, "kind", "secret", "socket", "node", "job", "worker", "isolated", "settings"}. The ids and the
+//     secret are hexadecimal.
+//   - The process removes the three variables and marks the descriptor close-on-exec. It checks that the secret's
+//     digest equals MOBULA_ROLE_PROOF, and that the kind equals MOBULA_ROLE. Until the secret is verified, it writes
+//     nothing to the descriptor, which may belong to another program.
+//   - If a check fails, the process prints the reason on standard error and exits with code 3. It never continues with
+//     the user's program.
+//   - When the process has taken over, it sends the byte 1. If it cannot serve the role, it sends the byte 2, a
+//     four-byte length and a reason.
+//   - After that, the socket is an ordinary connection that can carry a session. If it closes, the starter has exited,
+//     and the process kills itself and its process group.
 //
 // The variables are gone after takeover, so a subprocess of user code does not become a worker.
 //
 // # Forked workers
 //
-// A zygote is a process of an interpreted language that has imported what its workers need and forks them: it takes over the role "zygote"
-// as above, after which its socket carries requests to fork in place of a session (package workerpool has them). A forked worker takes over by the
-// same contract, except that descriptor and proof come in such a request and never were in an environment: it reads the role message from
-// the descriptor, checks the secret against the proof and the kind, and answers 1 or 2.
+// A zygote is an interpreter process that imports the modules that workers need, and then forks the workers. It takes
+// over the role "zygote" as described above. Its socket then carries fork requests instead of a session (see package
+// workerpool).
+//
+// A forked worker follows the same rules, but gets the descriptor and the proof from the fork request instead of the
+// environment. It reads the role message from the descriptor, checks the secret and the kind, and answers 1 or 2.
 package takeover
 
 import (
@@ -53,7 +59,7 @@ const (
 	DefaultTimeout = time.Minute
 
 	version = 1
-	// messageMax bounds the role message, so that it always fits the buffer of a socket nobody reads yet.
+	// messageMax limits the role message, so that it fits the socket's buffer before the reader has started.
 	messageMax = 32 << 10
 	reasonMax  = 4 << 10
 	readyByte  = 1
@@ -63,7 +69,7 @@ const (
 	ioTimeout = DefaultTimeout
 )
 
-// Kind says what a started process is to be.
+// Kind is the kind of role that a started process has.
 type Kind string
 
 // The kinds of process. A guard needs nothing from the program that it runs in: Take serves it and does not return. A zygote forks workers; no Go
@@ -79,7 +85,7 @@ func (k Kind) valid() bool {
 	return k == KindWorker || k == KindNode || k == KindGuard || k == KindZygote
 }
 
-// Secret proves to the starter that a connection comes from the process it started. It is made for one start.
+// Secret proves to the starter that a connection comes from the process that it started. Each start has a new secret.
 type Secret [32]byte
 
 // NewSecret returns a random secret.
@@ -107,13 +113,13 @@ func (s *Secret) UnmarshalText(b []byte) error {
 	return err
 }
 
-// proof is what the environment may show of the secret.
+// proof returns the digest of the secret, which is safe to put in the environment.
 func (s Secret) proof() string {
 	sum := sha256.Sum256(s[:])
 	return hex.EncodeToString(sum[:])
 }
 
-// Role is what a starter tells the process that it starts.
+// Role is the information that a starter passes to the process that it starts.
 type Role struct {
 	Kind Kind
 	// Secret is filled in by New and Prepare when it is zero.
@@ -123,13 +129,13 @@ type Role struct {
 	Node   id.Node
 	Job    id.Job
 	Worker id.Worker
-	// Isolated says that the worker has a process of its own: it may be ended without harm to other tasks.
+	// Isolated means that the worker has its own process, which can be killed without affecting other tasks.
 	Isolated bool
-	// Settings are for the client library of the started process; takeover does not read a worker's or a node's.
+	// Settings are for the client library of the started process. This package reads only the settings of a guard.
 	Settings map[string]string
 }
 
-// ErrClosed says that the started process ended, or closed its descriptor, before it took over.
+// ErrClosed means that the started process exited, or closed its descriptor, before it took over.
 var ErrClosed = errors.New("the process ended, or closed its role descriptor, before it took over")
 
 // TimeoutError says that a started process did not take over in time.
@@ -152,13 +158,14 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string { return "the process refused its role: " + e.Reason }
 
-// Exit reports on standard error that this process cannot take over its role and ends it with ExitCode.
+// Exit reports on standard error that this process cannot take over its role, and exits with ExitCode.
 func Exit(err error) {
 	fmt.Fprintf(os.Stderr, "mobula: %v\n", err)
 	exit(ExitCode)
 }
 
-// exit ends the process. In a role there is no main to return to: it is the user's, and must not run.
+// exit terminates the process. A process in a role cannot return instead, because the user's main function must not
+// run.
 func exit(code int) {
 	os.Exit(code) //nolint:forbidigo // See above.
 }

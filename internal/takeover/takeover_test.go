@@ -23,10 +23,10 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// envProbe asks the test's program, run without a role, what Take says.
+// envProbe makes the test binary print the result of Take when it runs without a role.
 const envProbe = "TAKEOVER_TEST_PROBE"
 
-// TestMain lets the test's own program play the started process, in the mode that the role's settings name.
+// TestMain lets the test binary act as the started process. The role's settings select its mode.
 func TestMain(m *testing.M) {
 	child, ok, err := Take()
 	switch {
@@ -42,13 +42,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// report is what a child tells its test, on standard output.
+// report holds the observations that a child prints for its test.
 type report struct {
 	Role  Role
 	Env   []string
 	Stdin int    // bytes that standard input held
-	Again bool   // whether a second Take says the same
-	Probe string // what a subprocess's Take says
+	Again bool   // whether a second Take returns the same result
+	Probe string // the result of Take in a subprocess
 }
 
 func play(child *Child) {
@@ -138,7 +138,7 @@ func TestStartedProcessReceivesItsRoleAndNothingLeaksToItsSubprocesses(t *testin
 	}
 }
 
-func TestAwaitTellsWhyAProcessDidNotTakeOver(t *testing.T) {
+func TestAwaitReportsWhyAProcessDidNotTakeOver(t *testing.T) {
 	t.Parallel()
 	t.Run("refused", func(t *testing.T) {
 		t.Parallel()
@@ -190,10 +190,10 @@ func kill(t *testing.T, cmd *exec.Cmd) {
 	if err := cmd.Process.Kill(); err != nil {
 		t.Error(err)
 	}
-	_ = cmd.Wait() // It was killed, and says so.
+	_ = cmd.Wait() // The error only reports the kill.
 }
 
-func TestProcessNoticesTheEndOfItsStarter(t *testing.T) {
+func TestProcessDetectsThatItsStarterIsGone(t *testing.T) {
 	t.Parallel()
 	s, cmd, out := start(t, Role{Kind: KindWorker}, "gone")
 	if err := s.Await(t.Context(), 0); err != nil {
@@ -207,7 +207,7 @@ func TestProcessNoticesTheEndOfItsStarter(t *testing.T) {
 	}
 }
 
-func TestHandMadeRoleEndsTheProgramWithCodeThree(t *testing.T) {
+func TestManuallySetRoleExitsWithCodeThree(t *testing.T) {
 	t.Parallel()
 	for _, env := range [][]string{
 		{EnvRole + "=worker"},
@@ -231,8 +231,8 @@ func TestHandMadeRoleEndsTheProgramWithCodeThree(t *testing.T) {
 	}
 }
 
-// offer puts bytes where a role message should be, and returns a lookup function for an environment that points there, and the
-// starter's end, whose answers stay to be read.
+// offer writes msg to a new socket as the role message. It returns a lookup function for an environment that refers to
+// the socket, and the starter's end, from which the test can read the answer.
 func offer(t *testing.T, env map[string]string, msg []byte) (func(string) (string, bool), io.Reader) {
 	t.Helper()
 	conn, child, err := socketPair()
@@ -260,7 +260,7 @@ func offer(t *testing.T, env map[string]string, msg []byte) (func(string) (strin
 
 func noUnset(string) error { return nil }
 
-func TestTakeRefusesWhatDoesNotFit(t *testing.T) {
+func TestTakeRefusesInvalidRoleMessages(t *testing.T) {
 	t.Parallel()
 	secret := Secret{7}
 	valid, err := encode(Role{Kind: KindWorker, Secret: secret})
@@ -272,7 +272,7 @@ func TestTakeRefusesWhatDoesNotFit(t *testing.T) {
 		env    map[string]string
 		msg    []byte
 		want   string
-		answer bool // whether the starter is told
+		answer bool // whether the starter receives a refusal
 	}{
 		"wrong secret":  {map[string]string{EnvProof: Secret{8}.proof()}, valid, "secret", false},
 		"other kind":    {map[string]string{EnvRole: "node", EnvProof: secret.proof()}, valid, `offers the role "worker"`, true},
@@ -291,7 +291,7 @@ func TestTakeRefusesWhatDoesNotFit(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("take = %v, want an error about %q", err, c.want)
 			}
-			answer, _ := io.ReadAll(starter) // A reset, when the message was not read, is no answer either.
+			answer, _ := io.ReadAll(starter) // An unread message causes a reset, which counts as no answer.
 			if c.answer != (len(answer) > 0 && answer[0] == refuseByte) || !c.answer && len(answer) > 0 {
 				t.Errorf("the starter was answered %q", answer)
 			}
@@ -303,7 +303,7 @@ func blob(s string) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(s))), s...)
 }
 
-func TestTakeRefusesDescriptorsThatAreNoUnixSocket(t *testing.T) {
+func TestTakeRefusesDescriptorsThatAreNotUnixSockets(t *testing.T) {
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -322,7 +322,7 @@ func TestTakeRefusesDescriptorsThatAreNoUnixSocket(t *testing.T) {
 	}
 }
 
-func TestNewRefusesARoleThatNobodyCouldTake(t *testing.T) {
+func TestNewRefusesInvalidRoles(t *testing.T) {
 	t.Parallel()
 	if _, err := New(Role{Kind: "king"}, 3); err == nil {
 		t.Error("New accepts an unknown kind")
@@ -356,7 +356,7 @@ func TestSecretStaysOutOfLogsAndEnvironment(t *testing.T) {
 	}
 }
 
-func TestRoleSurvivesTheMessage(t *testing.T) {
+func TestRoleMessageRoundTrips(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(0, 20, 100)

@@ -33,7 +33,8 @@ func TestChildrenAreListedAliveOrEndedAndAreNotReaped(t *testing.T) {
 	if err := input.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_ = unix.Waitid(unix.P_PID, child.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil) // Interrupted, it checks a live child again.
+	// If the wait is interrupted, the test checks a live child again.
+	_ = unix.Waitid(unix.P_PID, child.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 	check()
 	if err := child.Wait(); err != nil {
 		t.Error(err)

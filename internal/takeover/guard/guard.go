@@ -1,16 +1,17 @@
-// Package guard is the process that outlives a node manager by a moment, so that nothing else does.
+// Package guard implements the process that kills a node's remaining processes after its node manager has exited.
 //
-// The kernel kills the workers of a node manager that dies (their parent-death signal), but not the subprocesses of those workers. The
-// guard is told the process group of every worker, and when its connection ends it kills what is left: those groups, and every process that
-// carries the pool's mark in its environment, which also finds subprocesses that moved to a session of their own. That takes at most BoundSweep.
-// If nothing is left, the guard then tells the servers of the node's cluster, so that they need not wait for the lease.
+// When a node manager dies, the parent-death signal kills its workers, but not their subprocesses. So the node manager
+// sends the guard the process group of every worker. When the connection closes, the guard kills those groups. It also
+// kills every process that has the pool's mark in its environment, which finds subprocesses that started their own
+// session. This sweep takes at most BoundSweep. If no process remains, the guard notifies the cluster's servers, so
+// that they need not wait for the lease to expire.
 //
-// While the node lives it does nothing, unless that is part of a cluster. Then the workers have a lease, which the node manager renews for as long as the cluster
-// hears of it. A node manager that hangs or is stopped renews nothing, and the guard ends its workers when the lease lapses, before others do their work again, and
-// those that are started while there is none.
+// In a cluster, the guard also enforces a lease for the workers. The node manager renews the lease while the cluster
+// receives its heartbeats. If the node manager hangs or is stopped, the lease expires, and the guard kills the workers
+// before other nodes repeat their work. It also kills workers that start while the lease is expired.
 //
-// The node manager writes records of five bytes: Add or Remove and the group's number, or Lease and a Moment, as four bytes, big-endian.
-// A Notice record has a length there, and so many bytes of text follow it.
+// The node manager writes records of five bytes: an operation and a big-endian 32-bit value. The value is a process
+// group for Add and Remove, and a Moment for Lease. For Notice, it is the length of the text that follows the record.
 package guard
 
 import (
@@ -31,13 +32,13 @@ const (
 	Add = '+'
 	// Remove is the first byte of a record that removes one.
 	Remove = '-'
-	// Lease is the first byte of a record that says until when the workers may live.
+	// Lease is the first byte of a record that sets the expiry of the workers' lease.
 	Lease = '='
-	// Notice is the first byte of a record that says whom to tell of the node's exit; see NoticeRecord.
+	// Notice is the first byte of a record that lists the servers to notify of the node's exit. See NoticeRecord.
 	Notice = '!'
 	// RecordSize is the length of a record in bytes.
 	RecordSize = 5
-	// BoundSweep is how long the guard goes on killing what it finds after its node has ended.
+	// BoundSweep limits how long one sweep keeps finding and killing processes.
 	BoundSweep = 1500 * time.Millisecond
 
 	// EnvMark is the variable that marks a worker and its subprocesses; its value is the pool's name, a slash, and the worker's id.
@@ -47,8 +48,9 @@ const (
 	groupsMax = 1 << 16
 )
 
-// Moment is a time on this machine's monotonic clock in milliseconds, the same for all its processes. It wraps around after 49 days, so two can be
-// compared that are less than half of that apart. While the machine is suspended the clock stands still.
+// Moment is a time in milliseconds on the machine's monotonic clock, which all processes share. It wraps around after
+// 49 days, so two moments can be compared only if they are less than half of that apart. The clock stops while the
+// machine is suspended.
 type Moment uint32
 
 func now() Moment {
@@ -57,16 +59,16 @@ func now() Moment {
 	return Moment(t.Nano() / int64(time.Millisecond))
 }
 
-// In returns the moment that is d away.
+// In returns the moment that is d from now.
 func In(d time.Duration) Moment { return now() + Moment(d.Milliseconds()) }
 
 // Left returns how long it is until the moment: 0 or less when it has passed.
 func (m Moment) Left() time.Duration { return time.Duration(int32(m-now())) * time.Millisecond }
 
 // Record returns the record that adds or removes a process group, or that gives a lease until a Moment.
-func Record(op byte, what int) [RecordSize]byte {
+func Record(op byte, value int) [RecordSize]byte {
 	r := [RecordSize]byte{op}
-	binary.BigEndian.PutUint32(r[1:], uint32(what))
+	binary.BigEndian.PutUint32(r[1:], uint32(value))
 	return r
 }
 
@@ -76,7 +78,8 @@ type Source interface {
 	syscall.Conn
 }
 
-// Serve runs the guard: it follows the records until they end, whatever signal comes, and then sweeps.
+// Serve runs the guard. It reads records until the connection closes, and then kills the remaining processes. It
+// ignores termination signals.
 func Serve(records Source, pool string) {
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
 	end := func(groups map[int]bool) { sweep(groups, pool, time.Now().Add(BoundSweep)) }
@@ -86,8 +89,9 @@ func Serve(records Source, pool string) {
 	}
 }
 
-// follow returns the groups that were added and not removed when the records ended, and the last notice. It calls lapsed with the groups
-// that there are when the lease lapses, and again when one is added before it is renewed.
+// follow reads records until the input ends, and returns the remaining groups and the last notice. When the lease
+// expires, it calls lapsed with the current groups. It calls lapsed again if a group is added before the lease is
+// renewed.
 //
 // The lease lapses only if arrives reports that no record has arrived by the given moment. A guard that has fallen behind therefore reads all
 // renewals before it judges the lease.
@@ -103,12 +107,12 @@ func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(grou
 		if _, err := io.ReadFull(records, r[:]); err != nil {
 			return groups, notice
 		}
-		op, what := r[0], binary.BigEndian.Uint32(r[1:])
-		switch group := int(int32(what)); {
+		op, value := r[0], binary.BigEndian.Uint32(r[1:])
+		switch group := int(int32(value)); {
 		case op == Lease:
-			leased, until = true, Moment(what)
+			leased, until = true, Moment(value)
 		case op == Notice:
-			notice = readNotice(records, what)
+			notice = readNotice(records, value)
 		case group <= 1: // Signals to these numbers would reach more than a group.
 		case op == Add && len(groups) < groupsMax:
 			groups[group] = true

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestGuardFollowsTheGroupsThatAreLeft(t *testing.T) {
+func TestGuardTracksAddedAndRemovedGroups(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var stream []byte
@@ -28,7 +28,7 @@ func TestGuardFollowsTheGroupsThatAreLeft(t *testing.T) {
 				delete(want, group)
 			}
 		}
-		half := Record(Add, 99) // The node died while it wrote.
+		half := Record(Add, 99) // The node died in the middle of a write.
 		stream = append(stream, half[:rapid.IntRange(0, RecordSize-1).Draw(t, "half")]...)
 		if got, _ := follow(bytes.NewReader(stream), nil, nil); !maps.Equal(got, want) {
 			t.Errorf("groups = %v, want %v", got, want)
@@ -59,7 +59,7 @@ func TestAGuardThatHasFallenBehindReadsTheRenewalsFirst(t *testing.T) {
 	follow(records, arrives, func(map[int]bool) { t.Fatal("the workers are killed although their lease was renewed") })
 }
 
-func TestWorkersEndWhileTheyHaveNoLease(t *testing.T) {
+func TestWorkersAreKilledWhileTheLeaseIsExpired(t *testing.T) {
 	t.Parallel()
 	records, node := pipe(t)
 	ended := make(chan map[int]bool)
@@ -69,8 +69,8 @@ func TestWorkersEndWhileTheyHaveNoLease(t *testing.T) {
 		left, _ := follow(records, arrives, func(groups map[int]bool) { ended <- maps.Clone(groups) })
 		followed <- left
 	}()
-	say := func(op byte, what int) {
-		r := Record(op, what)
+	say := func(op byte, value int) {
+		r := Record(op, value)
 		if _, err := node.Write(r[:]); err != nil {
 			t.Error(err)
 		}
@@ -88,7 +88,7 @@ func TestWorkersEndWhileTheyHaveNoLease(t *testing.T) {
 		t.Errorf("with one that is started later %v end", got)
 	}
 	say(Lease, int(In(time.Hour)))
-	say(Add, 303) // which nobody ends
+	say(Add, 303) // The lease is valid again, so this group is not killed.
 	if err := node.Close(); err != nil {
 		t.Error(err)
 	}

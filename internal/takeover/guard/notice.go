@@ -53,7 +53,7 @@ func deliver(notice string) {
 	for address := range strings.FieldsSeq(servers) {
 		sending.Go(func() {
 			if nc, err := dialer.DialContext(ctx, "tcp", address); err == nil {
-				_, _ = io.WriteString(nc, token) // Nobody is left to report an error to.
+				_, _ = io.WriteString(nc, token) // The node has exited, so an error cannot be reported.
 				_ = nc.Close()
 			}
 		})

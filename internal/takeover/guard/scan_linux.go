@@ -15,17 +15,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process is what /proc tells of a process.
+// Process describes a process, as read from /proc.
 type Process struct {
 	PID, Parent, Group int
-	// State is the kernel's letter; 'Z' is a process that ended and was not reaped.
+	// State is the kernel's state letter. 'Z' means that the process has exited and has not been reaped.
 	State byte
 }
 
-// Scan lists the processes of this machine. Processes that end meanwhile may be missing.
+// Scan lists the processes of this machine. Processes that exit during the scan may be missing.
 func Scan() ([]Process, error) { return scan(func(int) bool { return true }) }
 
-// Children lists the children of this process. One system call, which reaps nothing, tells them from the others; reading the state of each would take ten.
+// Children lists the children of this process, without reaping them. It recognizes a child with one call of waitid,
+// whereas reading a process's state would take ten system calls.
 func Children() ([]Process, error) {
 	var info unix.Siginfo
 	return scan(func(pid int) bool {
@@ -55,7 +56,7 @@ func scan(wanted func(pid int) bool) ([]Process, error) {
 	return procs, nil
 }
 
-// Lookup returns one process, false when there is none.
+// Lookup returns the process with the given pid, or false if it does not exist.
 func Lookup(pid int) (Process, bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -64,7 +65,8 @@ func Lookup(pid int) (Process, bool) {
 	return parseStat(pid, stat)
 }
 
-// parseStat reads the state, parent and group: the fields after the program's name, which may itself hold blanks and brackets.
+// parseStat reads the state, the parent and the group. These fields follow the program's name, which may contain spaces
+// and parentheses.
 func parseStat(pid int, stat []byte) (Process, bool) {
 	i := bytes.LastIndexByte(stat, ')')
 	if i < 0 {
@@ -79,8 +81,8 @@ func parseStat(pid int, stat []byte) (Process, bool) {
 	return Process{PID: pid, Parent: parent, Group: group, State: f[0][0]}, err1 == nil && err2 == nil
 }
 
-// Mark returns the worker's id with which the pool marked a process or one of its ancestors, false when it carries no mark of this pool or may not be
-// looked at.
+// Mark returns the worker id with which the pool marked a process or one of its ancestors. It returns false if the
+// process has no mark of this pool, or if its environment cannot be read.
 func Mark(pid int, pool string) (worker string, ok bool) {
 	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
 	if err != nil {
@@ -95,48 +97,48 @@ func Mark(pid int, pool string) (worker string, ok bool) {
 	return "", false
 }
 
-// sweep kills until nothing is left to kill. A process that is forking while it is killed may need a second round. It reports whether all
-// processes are certainly gone.
+// sweep kills the pool's processes until none remains or the deadline passes. A process that forks while it is killed
+// may need a second round. sweep reports whether all processes are certainly gone.
 func sweep(groups map[int]bool, pool string, deadline time.Time) bool {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for time.Now().Before(deadline) {
 		for group := range groups {
-			_ = syscall.Kill(-group, syscall.SIGKILL) // Mostly the group is empty by now.
+			_ = syscall.Kill(-group, syscall.SIGKILL) // The group is usually empty by now.
 		}
 		procs, err := Scan()
 		if err != nil {
-			return false // Without /proc the groups are all there is to go by.
+			return false // Without /proc, processes outside the groups cannot be found.
 		}
 		left := leftovers(procs, groups, func(pid int) bool { _, ok := Mark(pid, pool); return ok })
 		if len(left) == 0 {
 			return true
 		}
 		for _, pid := range left {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // It may have ended since.
+			_ = syscall.Kill(pid, syscall.SIGKILL) // The process may have exited since the scan.
 		}
 		<-tick.C
 	}
 	return false
 }
 
-// leftovers returns the live processes that belong to the groups or are marked, and all below them.
+// leftovers returns the live processes that belong to the groups or are marked, and their descendants.
 func leftovers(procs []Process, groups map[int]bool, marked func(pid int) bool) []int {
-	doomed := make(map[int]bool)
+	toKill := make(map[int]bool)
 	self := os.Getpid()
 	for first, grown := true, true; grown; first = false {
 		grown = false
 		for _, p := range procs {
-			if p.State == 'Z' || p.State == 'X' || p.PID == self || doomed[p.PID] {
+			if p.State == 'Z' || p.State == 'X' || p.PID == self || toKill[p.PID] {
 				continue
 			}
-			if groups[p.Group] || doomed[p.Parent] || first && marked(p.PID) {
-				doomed[p.PID], grown = true, true
+			if groups[p.Group] || toKill[p.Parent] || first && marked(p.PID) {
+				toKill[p.PID], grown = true, true
 			}
 		}
 	}
-	pids := make([]int, 0, len(doomed))
-	for pid := range doomed {
+	pids := make([]int, 0, len(toKill))
+	for pid := range toKill {
 		pids = append(pids, pid)
 	}
 	return pids

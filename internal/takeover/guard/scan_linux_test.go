@@ -54,8 +54,9 @@ func FuzzParseStat(f *testing.F) {
 	})
 }
 
-// TestLeftoversAreGroupsMarksAndWhatIsBelow compares with walking up from each process.
-func TestLeftoversAreGroupsMarksAndWhatIsBelow(t *testing.T) {
+// TestLeftoversIncludeGroupsMarkedProcessesAndDescendants compares leftovers with a model that checks each process's
+// ancestors.
+func TestLeftoversIncludeGroupsMarkedProcessesAndDescendants(t *testing.T) {
 	t.Parallel()
 	self := os.Getpid()
 	rapid.Check(t, func(t *rapid.T) {
@@ -69,16 +70,16 @@ func TestLeftoversAreGroupsMarksAndWhatIsBelow(t *testing.T) {
 			marks[pid] = rapid.IntRange(0, 4).Draw(t, "marked") == 0
 		}
 		groups := map[int]bool{2: true}
-		var doomed func(pid int) bool
-		doomed = func(pid int) bool {
+		var toKill func(pid int) bool
+		toKill = func(pid int) bool {
 			p, ok := procs[pid]
-			return ok && p.State != 'Z' && (groups[p.Group] || marks[pid] || doomed(p.Parent))
+			return ok && p.State != 'Z' && (groups[p.Group] || marks[pid] || toKill(p.Parent))
 		}
 		var list []Process
 		var want []int
 		for pid, p := range procs {
 			list = append(list, p)
-			if doomed(pid) {
+			if toKill(pid) {
 				want = append(want, pid)
 			}
 		}
