@@ -2,16 +2,17 @@ package placement
 
 import "slices"
 
-// apart gives each bundle a node of its own that has no other of the group. It is the matching of a bipartite graph by augmenting paths: a bundle
-// that finds no free node takes one from another bundle, which looks for another in turn.
+// apart assigns each bundle to a different node that has no bundle of the group yet. It computes a bipartite matching
+// with augmenting paths. If a bundle finds no free node, it takes the node of another bundle, which then searches
+// again.
 func (p *packing) apart() (at []int, sure bool) {
 	m := matching{
-		packing: p, at: slices.Repeat([]int{-1}, p.bundles), owner: slices.Repeat([]int{-1}, len(p.spots)), seen: make([]int, len(p.spots)),
-		before: make([]int, len(p.spots)), shape: make([]int, p.bundles), asked: make([]int, len(p.shapes)),
+		packing: p, at: slices.Repeat([]int{-1}, p.bundles), owner: slices.Repeat([]int{-1}, len(p.candidates)), seen: make([]int, len(p.candidates)),
+		before: make([]int, len(p.candidates)), shape: make([]int, p.bundles), asked: make([]int, len(p.shapes)),
 	}
-	p.crowd = -1
-	if free := p.others(); p.bundles > free {
-		p.crowd = free
+	p.usableNodes = -1
+	if free := p.unusedNodes(); p.bundles > free {
+		p.usableNodes = free
 		return nil, true
 	}
 	for _, s := range p.order {
@@ -21,12 +22,12 @@ func (p *packing) apart() (at []int, sure bool) {
 	}
 	round := 0
 	for _, s := range p.order {
-		next := 0 // no free spot before it has room for this shape
+		next := 0 // No unassigned candidate before this index fits this shape.
 		for _, bundle := range p.shapes[s].bundles {
-			for next < len(p.spots) && (m.owner[next] >= 0 || !m.edge(s, next)) {
+			for next < len(p.candidates) && (m.owner[next] >= 0 || !m.edge(s, next)) {
 				next++
 			}
-			if next < len(p.spots) {
+			if next < len(p.candidates) {
 				m.at[bundle], m.owner[next] = next, bundle
 				continue
 			}
@@ -39,35 +40,35 @@ func (p *packing) apart() (at []int, sure bool) {
 	return m.at, true
 }
 
-// others returns how many nodes have no bundle of the group.
-func (p *packing) others() (n int) {
-	for i := range p.spots {
-		if p.spots[i].held == 0 {
+// unusedNodes returns how many nodes have no bundle of the group.
+func (p *packing) unusedNodes() (n int) {
+	for i := range p.candidates {
+		if p.candidates[i].held == 0 {
 			n++
 		}
 	}
 	return n
 }
 
-// matching is where apart stands.
+// matching is the state of the search in apart.
 type matching struct {
 	*packing
-	at     []int // the spot of a bundle, or -1
-	owner  []int // the bundle of a spot, or -1
-	shape  []int // that of a bundle
-	before []int // the bundle that would take a spot
-	seen   []int // the round in which a spot was reached
-	asked  []int // the round in which a shape was
+	at     []int // the candidate of each bundle, or -1
+	owner  []int // the bundle of each candidate, or -1
+	shape  []int // the shape of each bundle
+	before []int // the bundle that would move to each candidate on the augmenting path
+	seen   []int // the last round that reached each candidate
+	asked  []int // the last round that searched for each shape
 }
 
-// edge reports whether a bundle of a shape could go to a spot.
-func (m *matching) edge(shape, spot int) bool {
-	m.looks++
-	return m.spots[spot].held == 0 && m.devices.limit(spot, nil, share{shape, m.shapes[shape].fits(m.has(spot), 1)}) > 0
+// edge reports whether a bundle of a shape can be assigned to a candidate.
+func (m *matching) edge(shape, candidate int) bool {
+	m.fitChecks++
+	return m.candidates[candidate].held == 0 && m.devices.limit(candidate, nil, share{shape, m.shapes[shape].fits(m.has(candidate), 1)}) > 0
 }
 
-// augment finds a place for one more bundle by moving others. When it has looked everywhere there is no solution: the bundles that it has asked are
-// one more than the nodes that any of them fits.
+// augment assigns one more bundle by moving other bundles. If the search completes without success, no solution exists:
+// the visited bundles outnumber the nodes that fit any of them by one.
 func (m *matching) augment(bundle, round int) (found, sure bool) {
 	queue := []int{bundle}
 	reached := 0
@@ -78,27 +79,27 @@ func (m *matching) augment(bundle, round int) (found, sure bool) {
 			continue
 		}
 		m.asked[m.shape[b]] = round
-		for spot := range m.spots {
-			if m.seen[spot] == round || !m.edge(m.shape[b], spot) {
+		for candidate := range m.candidates {
+			if m.seen[candidate] == round || !m.edge(m.shape[b], candidate) {
 				continue
 			}
-			m.seen[spot], m.before[spot] = round, b
+			m.seen[candidate], m.before[candidate] = round, b
 			reached++
-			if m.owner[spot] >= 0 {
-				queue = append(queue, m.owner[spot])
+			if m.owner[candidate] >= 0 {
+				queue = append(queue, m.owner[candidate])
 				continue
 			}
-			for spot >= 0 {
-				b := m.before[spot]
-				m.owner[spot] = b
-				spot, m.at[b] = m.at[b], spot
+			for candidate >= 0 {
+				b := m.before[candidate]
+				m.owner[candidate] = b
+				candidate, m.at[b] = m.at[b], candidate
 			}
 			return true, true
 		}
-		if m.looks > looksMax {
+		if m.fitChecks > fitChecksMax {
 			return false, false
 		}
 	}
-	m.crowd = reached
+	m.usableNodes = reached
 	return false, true
 }

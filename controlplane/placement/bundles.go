@@ -9,7 +9,7 @@ import (
 
 // Group describes the bundles of a placement group that need nodes.
 type Group struct {
-	// From is the node that asks; it is preferred where that makes no difference.
+	// From is the requesting node. It is preferred among equally good nodes.
 	From id.Node
 	// Bundles holds the demand of each bundle, without duplicate names or negative amounts. There is at least one bundle.
 	Bundles []*mobulav1.BundleDemand
@@ -17,7 +17,8 @@ type Group struct {
 	Strategy mobulav1.PlacementGroupStrategy
 	// Avoid lists nodes that must not be used now.
 	Avoid []id.Node
-	// Taken has the nodes of other bundles of the group, once for each bundle or once for all.
+	// Taken lists the nodes that have other bundles of the group. A node may appear once, or once for each of its
+	// bundles.
 	Taken []id.Node
 	// ID and Job identify the group and its job, and Priority is that of the job. An older node sends none of them.
 	ID, Job  string
@@ -47,13 +48,13 @@ func (c *Cluster) Place(g *Group) Assignment {
 	now := c.pack(g, d, false)
 	if at, _ := now.solve(); at != nil {
 		places := Assignment{Nodes: make([]id.Node, len(at))}
-		for bundle, spot := range at {
-			places.Nodes[bundle] = now.spots[spot].id
+		for bundle, candidate := range at {
+			places.Nodes[bundle] = now.candidates[candidate].id
 		}
 		for i := range d.shapes {
 			for _, bundle := range d.shapes[i].bundles {
 				for _, w := range d.shapes[i].wants {
-					d.columns[w.column].free[now.spots[at[bundle]].slot] -= w.units
+					d.columns[w.column].free[now.candidates[at[bundle]].slot] -= w.units
 				}
 			}
 		}
@@ -68,7 +69,7 @@ func (c *Cluster) Place(g *Group) Assignment {
 
 // demand is what the bundles of a group need.
 type demand struct {
-	names   []string // of the columns
+	names   []string // the name of each column
 	columns []*column
 	shapes  []shape
 	bundles int

@@ -20,7 +20,7 @@ const (
 	strictSpread = mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
 )
 
-// amounts is what a node has or a bundle needs: CPUs and GPUs.
+// amounts holds the CPUs and GPUs of a node or a bundle.
 type amounts [2]int64
 
 func (a amounts) quantities() []*mobulav1.Quantity {
@@ -34,7 +34,7 @@ func bundlesOf(all ...amounts) (bundles []*mobulav1.BundleDemand) {
 	return bundles
 }
 
-// clusterOf returns a cluster whose nodes, from 1, have and have free what is said.
+// clusterOf returns a cluster with the given total and free resources. Its nodes are numbered from 1.
 func clusterOf(total, free []amounts) *Cluster {
 	c := New()
 	for i := range total {
@@ -44,7 +44,7 @@ func clusterOf(total, free []amounts) *Cluster {
 	return c
 }
 
-// write writes places as the numbers of the nodes, or why there are none.
+// write formats an assignment as its node numbers, or as the reason for its failure.
 func write(p Assignment) string {
 	if len(p.Nodes) == 0 {
 		if p.Never {
@@ -64,13 +64,14 @@ func TestBundlesGoWhereTheStrategySays(t *testing.T) {
 	three := []amounts{{4, 0}, {4, 0}, {8, 2}}
 	for _, c := range []struct {
 		name string
-		free []amounts // of nodes 1, 2 and 3, which have 4, 4 and 8 CPUs, the last with 2 GPUs; nil is all
+		// The nodes have 4, 4 and 8 CPUs, and the last also has 2 GPUs. If free is nil, all nodes are idle.
+		free []amounts
 		g    Group
 		want string
 	}{
 		{"the nodes without GPUs are filled first", nil, Group{Strategy: pack, Bundles: bundlesOf(amounts{2}, amounts{2})}, "1 1"},
-		{"who asks is preferred", nil, Group{Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{2}, amounts{2})}, "2 2"},
-		{"but not for one more node", nil, Group{Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{4}, amounts{4})}, "3 3"},
+		{"the requesting node is preferred", nil, Group{Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{2}, amounts{2})}, "2 2"},
+		{"fewer nodes are better", nil, Group{Strategy: pack, From: node16(2), Bundles: bundlesOf(amounts{4}, amounts{4})}, "3 3"},
 		{"where others of the group are", nil, Group{Strategy: pack, Taken: []id.Node{node16(2)}, Bundles: bundlesOf(amounts{2}, amounts{2}, amounts{2})}, "1 2 2"},
 		{"nearly full nodes are filled", []amounts{{4}, {3}, {8, 2}}, Group{Strategy: pack, Bundles: bundlesOf(amounts{2})}, "2"},
 		{"each has a node", nil, Group{Strategy: spread, Bundles: bundlesOf(amounts{1}, amounts{1}, amounts{1})}, "1 2 3"},
@@ -130,12 +131,12 @@ func TestCapacityForBundlesIsSetAsideUntilTheNextHeartbeat(t *testing.T) {
 	}
 }
 
-// value is how good an arrangement is: less is better.
+// value is the score of an assignment. Lower is better.
 type value struct{ first, second int }
 
 var none = value{math.MaxInt, 0}
 
-// valueOf judges where bundles go, as the strategies are explained to users.
+// valueOf scores an assignment by the documented rules of its strategy.
 func valueOf(g *Group, at []int, bundles, room []amounts, held []int) value {
 	left, count := slices.Clone(room), slices.Clone(held)
 	for bundle, node := range at {
@@ -183,7 +184,7 @@ func bestOf(g *Group, bundles, room []amounts, held []int) value {
 	}
 }
 
-func TestSmallGroupsArePlacedAsWellAsCanBe(t *testing.T) {
+func TestSmallGroupsArePlacedOptimally(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(name string, least, most int, cpus, gpus int64) []amounts {
@@ -219,8 +220,8 @@ func TestSmallGroupsArePlacedAsWellAsCanBe(t *testing.T) {
 			return
 		}
 		at := make([]int, len(bundles))
-		for i, who := range got.Nodes {
-			at[i] = int(who[15]) - 1
+		for i, nodeID := range got.Nodes {
+			at[i] = int(nodeID[15]) - 1
 		}
 		if v := valueOf(g, at, bundles, free, held); v != best || got.Never || got.Reason != "" {
 			t.Fatalf("%s is worth %v, the best %v", write(got), v, best)
@@ -228,8 +229,9 @@ func TestSmallGroupsArePlacedAsWellAsCanBe(t *testing.T) {
 	})
 }
 
-// TestLargeGroupsThatAreCutFromNodes makes bundles by cutting up what some nodes have, so that there is a place for them.
-func TestLargeGroupsThatAreCutFromNodes(t *testing.T) {
+// TestLargeFeasibleGroupsAreNeverReportedInfeasible creates bundles by splitting the resources of nodes, so a solution
+// exists.
+func TestLargeFeasibleGroupsAreNeverReportedInfeasible(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var total, bundles []amounts
@@ -248,11 +250,11 @@ func TestLargeGroupsThatAreCutFromNodes(t *testing.T) {
 			t.Fatal(write(got))
 		}
 		if len(got.Nodes) == 0 {
-			return // greedy is not perfect
+			return // The greedy search can miss a solution.
 		}
 		at := make([]int, len(bundles))
-		for i, who := range got.Nodes {
-			at[i] = int(who[15]) - 1
+		for i, nodeID := range got.Nodes {
+			at[i] = int(nodeID[15]) - 1
 		}
 		if valueOf(g, at, bundles, total, make([]int, len(total))) == none {
 			t.Fatalf("%s is more than the nodes have", write(got))
@@ -260,7 +262,7 @@ func TestLargeGroupsThatAreCutFromNodes(t *testing.T) {
 	})
 }
 
-func TestAmountsBeyondAllNumbersFitNowhere(t *testing.T) {
+func TestOverflowingDemandsFitNowhere(t *testing.T) {
 	t.Parallel()
 	c := New()
 	for n := range 3 {
@@ -284,13 +286,14 @@ func TestAmountsBeyondAllNumbersFitNowhere(t *testing.T) {
 	}
 }
 
-func TestBundleGivesWayToOneThatFitsNowhereElse(t *testing.T) {
+func TestBundleMovesForABundleThatFitsNowhereElse(t *testing.T) {
 	t.Parallel()
 	nodes := []amounts{{4, 4}, {4, 0}}
 	c := clusterOf(nodes, nodes)
-	g := &Group{Strategy: strictSpread, From: node16(1), Bundles: bundlesOf(amounts{4, 0}, amounts{0, 1})} // the first would rather go to node 1
+	// The first bundle prefers node 1.
+	g := &Group{Strategy: strictSpread, From: node16(1), Bundles: bundlesOf(amounts{4, 0}, amounts{0, 1})}
 	p := c.pack(g, c.demandOf(g), true)
-	p.looks = looksMax
+	p.fitChecks = fitChecksMax
 	if at, sure := p.solve(); at != nil || sure {
 		t.Errorf("a search that is cut short says %v, sure: %t", at, sure)
 	}
@@ -302,7 +305,7 @@ func TestBundleGivesWayToOneThatFitsNowhereElse(t *testing.T) {
 	}
 }
 
-func TestSearchThatIsCutShortStillFindsPlaces(t *testing.T) {
+func TestSearchAtItsLimitStillFindsAnAssignment(t *testing.T) {
 	t.Parallel()
 	var nodes, bundles []amounts
 	for n := range int64(16 * 16) { // too many kinds of nodes for a complete search
@@ -316,20 +319,22 @@ func TestSearchThatIsCutShortStillFindsPlaces(t *testing.T) {
 	if at, sure := p.exact(); at != nil || sure {
 		t.Errorf("the complete search says %v, sure: %t", at, sure)
 	}
-	for _, looks := range []int{0, looksMax + 1} {
-		p.looks = looks
+	for _, fitChecks := range []int{0, fitChecksMax + 1} {
+		p.fitChecks = fitChecks
 		at, _ := p.solve()
 		slots := make([]int, len(at))
-		for bundle, spot := range at {
-			slots[bundle] = p.spots[spot].slot
+		for bundle, candidate := range at {
+			slots[bundle] = p.candidates[candidate].slot
 		}
-		if v := valueOf(g, slots, bundles, nodes, make([]int, len(nodes))); len(at) == 0 || v.first > 5 || looks == 0 && v.first != 4 { // no node takes three
-			t.Errorf("after %d looks: places %v, worth %v", looks, slots, v)
+		// No node fits three bundles.
+		if v := valueOf(g, slots, bundles, nodes, make([]int, len(nodes))); len(at) == 0 || v.first > 5 || fitChecks == 0 && v.first != 4 {
+			t.Errorf("after %d fit checks: places %v, worth %v", fitChecks, slots, v)
 		}
 	}
 }
 
-// worst returns a thousand nodes and as many bundles that are all different, where nearly every bundle fits one node only, or one bundle none.
+// worst returns a thousand nodes and a thousand different bundles, each of which fits only one node. If fits is false,
+// one bundle fits no node.
 func worst(fits bool) (nodes, bundles []amounts) {
 	for n := range int64(1000) {
 		nodes = append(nodes, amounts{1000 + n, 2000 - n})
@@ -402,9 +407,9 @@ func BenchmarkPlaceAHundredBundlesAmongAThousandNodes(b *testing.B) {
 						if len(places.Nodes) != len(bundles) {
 							b.Fatal(write(places))
 						}
-						for i, who := range places.Nodes { // as if they had sent heartbeats
+						for i, nodeID := range places.Nodes { // as if they had sent heartbeats
 							for k, units := range bundles[i] {
-								c.columns[[]string{"CPU", "GPU"}[k]].free[c.slots[who]] += units * unit
+								c.columns[[]string{"CPU", "GPU"}[k]].free[c.slots[nodeID]] += units * unit
 							}
 						}
 					}

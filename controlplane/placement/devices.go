@@ -12,7 +12,7 @@ import (
 // deviceStepsMax bounds the work of packing fractions in one search. Beyond it only sums are compared, and a node refuses what does not fit.
 const deviceStepsMax = 1 << 22
 
-// devicePacking checks bundles against the single devices of the spots.
+// devicePacking checks bundles against the individual devices of the candidates.
 type devicePacking struct {
 	resources []deviceResource // empty if sums are exact, because neither the bundles nor the nodes have fractions
 	steps     int
@@ -21,13 +21,13 @@ type devicePacking struct {
 // deviceResource is a resource that consists of devices.
 type deviceResource struct {
 	amounts []int64   // what a bundle of each shape needs
-	free    [][]int64 // the free units of each device of each spot; nil for a spot that only counts the resource
+	free    [][]int64 // the free units of each device of each candidate; nil if the candidate only counts the resource
 }
 
-// share is some bundles of one shape on a spot.
+// share is a number of bundles of one shape on a candidate.
 type share struct{ shape, bundles int }
 
-// devicesOf returns the devices of the spots of a packing.
+// devicesOf returns the devices of a packing's candidates.
 func (c *Cluster) devicesOf(p *packing) (d devicePacking) {
 	for column, name := range p.names {
 		if p.columns[column].selector || !accelerator.Is(name) {
@@ -35,11 +35,11 @@ func (c *Cluster) devicesOf(p *packing) (d devicePacking) {
 		}
 		r := deviceResource{amounts: p.amountsOf(column)}
 		if !slices.ContainsFunc(r.amounts, func(units int64) bool { return units%unit != 0 }) &&
-			!slices.ContainsFunc(p.spots, func(s spot) bool { return len(c.nodes[s.slot].fractions(name)) > 0 }) {
+			!slices.ContainsFunc(p.candidates, func(s candidate) bool { return len(c.nodes[s.slot].fractions(name)) > 0 }) {
 			continue
 		}
-		r.free = make([][]int64, len(p.spots))
-		for i, s := range p.spots {
+		r.free = make([][]int64, len(p.candidates))
+		for i, s := range p.candidates {
 			switch room := p.has(i)[column]; {
 			case room <= 0 || p.columns[column].total[s.slot] > accelerator.MaxDevices*unit:
 			case p.idle:
@@ -87,12 +87,12 @@ func freeDevices(sum int64, fractions []int64) []int64 {
 // matter reports whether devices can restrict the search.
 func (d *devicePacking) matter() bool { return len(d.resources) > 0 }
 
-// hold reports whether the devices of a spot have room for all shares together. The sums of the shares must fit.
-func (d *devicePacking) hold(spot int, shares []share) bool {
+// hold reports whether the devices of a candidate have room for all shares together. The sums of the shares must fit.
+func (d *devicePacking) hold(candidate int, shares []share) bool {
 	for _, r := range d.resources {
 		var amounts []int64
 		for _, s := range shares {
-			if units := r.amounts[s.shape]; units > 0 && r.free[spot] != nil && d.steps <= deviceStepsMax {
+			if units := r.amounts[s.shape]; units > 0 && r.free[candidate] != nil && d.steps <= deviceStepsMax {
 				amounts = append(amounts, slices.Repeat([]int64{units}, s.bundles)...)
 			}
 		}
@@ -101,10 +101,10 @@ func (d *devicePacking) hold(spot int, shares []share) bool {
 		}
 		var fits bool
 		if d.steps += len(amounts); slices.Min(amounts) == slices.Max(amounts) {
-			fits = accelerator.Count(r.free[spot], amounts[0], int64(len(amounts))) == int64(len(amounts))
+			fits = accelerator.Count(r.free[candidate], amounts[0], int64(len(amounts))) == int64(len(amounts))
 		} else {
-			d.steps += len(amounts) * len(r.free[spot])
-			_, fits = accelerator.DemandOf(amounts...).Pack(r.free[spot])
+			d.steps += len(amounts) * len(r.free[candidate])
+			_, fits = accelerator.DemandOf(amounts...).Pack(r.free[candidate])
 		}
 		if !fits {
 			return false
@@ -113,14 +113,14 @@ func (d *devicePacking) hold(spot int, shares []share) bool {
 	return true
 }
 
-// limit returns how many of the wanted bundles the devices of a spot have room for, beside the shares that the spot has.
-func (d *devicePacking) limit(spot int, has []share, wanted share) int {
+// limit returns how many of the wanted bundles fit on a candidate's devices, in addition to the shares that it has.
+func (d *devicePacking) limit(candidate int, has []share, wanted share) int {
 	if !d.matter() || wanted.bundles == 0 {
 		return wanted.bundles
 	}
 	shares, fit := append(slices.Clip(has), wanted), 0
 	for last, most := &shares[len(has)], wanted.bundles; fit < most; last.bundles = (fit + most + 1) / 2 {
-		if d.hold(spot, shares) {
+		if d.hold(candidate, shares) {
 			fit = last.bundles
 		} else {
 			most = last.bundles - 1
@@ -129,7 +129,7 @@ func (d *devicePacking) limit(spot int, has []share, wanted share) int {
 	return fit
 }
 
-// add returns the shares of a spot after it has taken more bundles. They are recorded only if devices matter.
+// add returns the shares of a candidate after it has taken more bundles. They are recorded only if devices matter.
 func (d *devicePacking) add(has []share, more share) []share {
 	switch last := len(has) - 1; {
 	case !d.matter() || more.bundles == 0:
@@ -141,8 +141,8 @@ func (d *devicePacking) add(has []share, more share) []share {
 	return has
 }
 
-// holdsAll reports whether the devices of a spot have room for all chosen bundles.
-func (p *packing) holdsAll(spot int, chosen func(bundle int) bool) bool {
+// holdsAll reports whether the devices of a candidate have room for all chosen bundles.
+func (p *packing) holdsAll(candidate int, chosen func(bundle int) bool) bool {
 	if !p.devices.matter() {
 		return true
 	}
@@ -154,5 +154,5 @@ func (p *packing) holdsAll(spot int, chosen func(bundle int) bool) bool {
 			}
 		}
 	}
-	return p.devices.hold(spot, shares)
+	return p.devices.hold(candidate, shares)
 }

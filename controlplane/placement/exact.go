@@ -10,8 +10,9 @@ import (
 const (
 	// exactBundles is the maximum number of bundles for an exhaustive search.
 	exactBundles = 8
-	// exactSpots is the maximum number of nodes for an exhaustive search. Each costs 3^8 steps, which is a few microseconds.
-	exactSpots = 128
+	// exactCandidates is the maximum number of nodes for an exhaustive search. Each node costs 3^8 steps, which is a
+	// few microseconds.
+	exactCandidates = 128
 	// sets is the number of subsets of the bundles.
 	sets = 1 << exactBundles
 )
@@ -29,8 +30,8 @@ func (p *packing) exact() (at []int, sure bool) {
 		held   int
 	}
 	type stage struct {
-		spot  int
-		takes [sets]uint8 // for each subset on the nodes up to this one, the part that this node takes
+		candidate int
+		takes     [sets]uint8 // for each subset on the nodes up to this one, the part that this node takes
 	}
 	sums, all := p.subsets(), 1<<p.bundles-1
 	var cost [sets]int
@@ -40,15 +41,15 @@ func (p *packing) exact() (at []int, sure bool) {
 	cost[0] = 0
 	alike := make(map[kind]int)
 	var stages []stage
-	for spot := range p.spots {
-		k := kind{p.fitSet(spot, sums), p.spots[spot].held}
+	for candidate := range p.candidates {
+		k := kind{p.fitSet(candidate, sums), p.candidates[candidate].held}
 		if k.fitSet == (fitSet{1}) || alike[k] == p.bundles {
 			continue
 		}
-		if alike[k]++; len(stages) == exactSpots {
+		if alike[k]++; len(stages) == exactCandidates {
 			return nil, false
 		}
-		stages = append(stages, stage{spot: spot})
+		stages = append(stages, stage{candidate: candidate})
 		takes := &stages[len(stages)-1].takes
 		var costs [exactBundles + 1]int
 		for n := range costs {
@@ -73,7 +74,7 @@ func (p *packing) exact() (at []int, sure bool) {
 		part := int(stages[i].takes[set])
 		for bundle := range at {
 			if part>>bundle&1 != 0 {
-				at[bundle] = stages[i].spot
+				at[bundle] = stages[i].candidate
 			}
 		}
 		set ^= part
@@ -129,9 +130,9 @@ func (p *packing) subsets() *[sets][]int64 {
 	return &sums
 }
 
-// fitSet returns the subsets of bundles that fit a spot.
-func (p *packing) fitSet(spot int, sums *[sets][]int64) (f fitSet) {
-	room := p.has(spot)
+// fitSet returns the subsets of bundles that fit a candidate.
+func (p *packing) fitSet(candidate int, sums *[sets][]int64) (f fitSet) {
+	room := p.has(candidate)
 	f[0] = 1
 next:
 	for set := 1; set < 1<<p.bundles; set++ {
@@ -143,7 +144,7 @@ next:
 				continue next
 			}
 		}
-		if p.holdsAll(spot, func(bundle int) bool { return set>>bundle&1 != 0 }) {
+		if p.holdsAll(candidate, func(bundle int) bool { return set>>bundle&1 != 0 }) {
 			f[set/64] |= 1 << (set % 64)
 		}
 	}

@@ -11,55 +11,57 @@ import (
 	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
-// looksMax bounds the work for one group: so often a search looks whether a shape fits a node before it takes what it has. That is a few
-// milliseconds, and far more than groups need whose bundles are of a few kinds.
-const looksMax = 1 << 20
+// fitChecksMax limits how often one search checks whether a shape fits a node. Beyond the limit, dense stops looking
+// for better candidates, and apart gives up. The checks take a few milliseconds in total. A group with only a few
+// shapes needs far fewer.
+const fitChecksMax = 1 << 20
 
-// sizeMin is the size of a bundle that needs nothing: it wants a node too.
+// sizeMin is the size of a bundle without resources. It is positive, because such a bundle still needs a node.
 const sizeMin = 1e-9
 
-// packing is bundles that are fitted into what nodes have free, or have at all. It takes the largest bundles first, which is what makes a greedy
-// search good; small groups for which that is not good enough are searched completely.
+// packing is one search for an assignment of bundles to nodes, using either their free or their total resources. The
+// search is greedy, and places the largest bundles first. If the greedy result may not be optimal and the group is
+// small, an exhaustive search follows.
 type packing struct {
 	*demand
-	strategy mobulav1.PlacementGroupStrategy
-	idle     bool    // it is about what nodes have at all
-	spots    []spot  // the nodes, those first that are preferred where it makes no difference
-	room     []int64 // what a spot has, by column: spot*len(columns)+column
-	devices  devicePacking
-	sizes    []float64
-	order    []int // shapes, in the order in which they are placed
-	avoided  int   // nodes that were left out
-	taken    int   // nodes that have bundles of the group
-	looks    int
-	crowd    int // so many spots are all that crowd+1 bundles fit, when each needs one of its own
+	strategy    mobulav1.PlacementGroupStrategy
+	idle        bool        // whether the search uses total resources instead of free resources
+	candidates  []candidate // the nodes, in the order of preference that breaks ties
+	room        []int64     // the available units, indexed by candidate*len(columns)+column
+	devices     devicePacking
+	sizes       []float64
+	order       []int // the shapes, in the order in which they are placed
+	avoided     int   // the number of nodes that Group.Avoid excludes
+	taken       int   // the number of nodes that already have bundles of the group
+	fitChecks   int
+	usableNodes int // if apart proves failure, usableNodes+1 bundles compete for this many nodes; otherwise -1
 }
 
-// spot is a node in a packing.
-type spot struct {
+// candidate is a node that a packing may use.
+type candidate struct {
 	id    id.Node
 	slot  int
-	held  int     // bundles of the group that it has
-	from  bool    // it asks
-	kinds int     // resources that it has: those with few are taken first, which leaves GPUs to work that needs them
-	left  float64 // its part of what all nodes have, summed over what the bundles need
+	held  int     // the number of the group's bundles that the node already has
+	from  bool    // whether it is the requesting node
+	kinds int     // its number of resource types; nodes with fewer come first, which keeps GPU nodes for GPU work
+	left  float64 // its fraction of the cluster's available units, summed over the resources that the bundles need
 }
 
-// pack prepares the search for places among what nodes have free, or have at all.
+// pack prepares a search. If idle is true, the search uses the nodes' total resources instead of their free resources.
 func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
-	p := &packing{demand: d, strategy: g.Strategy, idle: idle, crowd: -1}
+	p := &packing{demand: d, strategy: g.Strategy, idle: idle, usableNodes: -1}
 	skip, held := make(map[int]bool, len(g.Avoid)), make(map[id.Node]int, len(g.Taken))
-	for _, who := range g.Avoid {
-		if slot := c.slotOf(who); slot >= 0 && !idle {
+	for _, nodeID := range g.Avoid {
+		if slot := c.slotOf(nodeID); slot >= 0 && !idle {
 			skip[slot] = true
 		}
 	}
-	for _, who := range g.Taken {
-		held[who]++
+	for _, nodeID := range g.Taken {
+		held[nodeID]++
 	}
 	p.avoided, p.taken = len(skip), len(held)
 	has := make([][]int64, len(d.columns))
-	parts := make([]float64, len(d.columns)) // 1 / what all nodes have
+	parts := make([]float64, len(d.columns)) // 1 / the cluster's available units of each resource
 	for i, col := range d.columns {
 		if has[i] = col.free; idle {
 			has[i] = col.total
@@ -70,36 +72,37 @@ func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
 		}
 		parts[i] = 1 / max(all, 1)
 	}
-	p.spots = make([]spot, 0, len(c.nodes))
+	p.candidates = make([]candidate, 0, len(c.nodes))
 	for slot := range c.nodes {
 		if skip[slot] {
 			continue
 		}
 		n := &c.nodes[slot]
-		s := spot{id: n.id, slot: slot, held: held[n.id], from: n.id == g.From, kinds: len(n.owns)}
+		s := candidate{id: n.id, slot: slot, held: held[n.id], from: n.id == g.From, kinds: len(n.owns)}
 		for i, col := range has {
 			if slot < len(col) {
 				s.left += float64(max(col[slot], 0)) * parts[i]
 			}
 		}
-		p.spots = append(p.spots, s)
+		p.candidates = append(p.candidates, s)
 	}
-	smallsort.Func(p.spots, p.compare)
-	p.room = make([]int64, len(p.spots)*len(has))
-	for i := range p.spots {
+	smallsort.Func(p.candidates, p.compare)
+	p.room = make([]int64, len(p.candidates)*len(has))
+	for i := range p.candidates {
 		for column, col := range has {
-			if slot := p.spots[i].slot; slot < len(col) {
+			if slot := p.candidates[i].slot; slot < len(col) {
 				p.room[i*len(has)+column] = col[slot]
 			}
 		}
 	}
-	p.measure(parts)
+	p.sortShapes(parts)
 	p.devices = c.devicesOf(p)
 	return p
 }
 
-// compare orders nodes that are equally good for a group. Those that spread go where the most is free, the others fill what is nearly full.
-func (p *packing) compare(a, b spot) int {
+// compare orders candidates to break ties. The requesting node comes first, followed by nodes with fewer resource
+// types. After that, the spread strategies prefer the emptiest node, and the pack strategies prefer the fullest.
+func (p *packing) compare(a, b candidate) int {
 	if a.from != b.from {
 		if a.from {
 			return -1
@@ -123,9 +126,10 @@ func (p *packing) spreads() bool {
 		p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
 }
 
-// measure orders the shapes by size: the part that a bundle takes of what all nodes have, summed over the resources. Shapes whose selectors
-// leave fewer nodes come first, whatever their size.
-func (p *packing) measure(parts []float64) {
+// sortShapes computes the size of each shape, and orders the shapes with the largest first. The size is the fraction of
+// the cluster's available units that one bundle needs, summed over the resources. Shapes whose selectors match fewer
+// nodes come first, regardless of their size.
+func (p *packing) sortShapes(parts []float64) {
 	p.sizes, p.order = make([]float64, len(p.shapes)), make([]int, len(p.shapes))
 	for i := range p.shapes {
 		p.order[i] = i
@@ -139,7 +143,8 @@ func (p *packing) measure(parts []float64) {
 	})
 }
 
-// solve returns the spot of each bundle, or nil. Then sure says that there is no solution, rather than that none was found.
+// solve returns the candidate of each bundle, or nil if it finds no solution. With nil, sure reports whether it has
+// proved that no solution exists.
 func (p *packing) solve() (at []int, sure bool) {
 	switch p.strategy {
 	case mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK:
@@ -153,7 +158,8 @@ func (p *packing) solve() (at []int, sure bool) {
 		at = p.even()
 	default:
 		var nodes int
-		if at, nodes = p.dense(); at != nil && (nodes == 0 || nodes <= 2 && p.taken == 0) { // had one node room for all, it would have been taken
+		// Two nodes are optimal for a new group: if one node had room for all bundles, dense would have chosen it.
+		if at, nodes = p.dense(); at != nil && (nodes == 0 || nodes <= 2 && p.taken == 0) {
 			return at, true
 		}
 	}
@@ -167,12 +173,12 @@ func (p *packing) solve() (at []int, sure bool) {
 	} else if at == nil {
 		at = p.even()
 	}
-	return at, len(p.shapes) == 1 || p.short() != "" // for bundles that are all alike, greedy is exact
+	return at, len(p.shapes) == 1 || p.shortage() != "" // If all bundles are equal, the greedy search is exact.
 }
 
-// may reports whether the strategy lets a spot have a bundle at all.
-func (p *packing) may(spot int) bool {
-	switch held := p.spots[spot].held > 0; p.strategy {
+// allows reports whether the strategy allows a bundle on a candidate, regardless of resources.
+func (p *packing) allows(candidate int) bool {
+	switch held := p.candidates[candidate].held > 0; p.strategy {
 	case mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK:
 		return p.taken == 0 || p.taken == 1 && held
 	case mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
@@ -182,7 +188,7 @@ func (p *packing) may(spot int) bool {
 	}
 }
 
-// fits returns how many of at most so many bundles of a shape go into some room.
+// fits returns how many bundles of the shape fit into the resources in room, up to the limit most.
 func (s *shape) fits(room []int64, most int) int {
 	for _, w := range s.wants {
 		switch free := room[w.column]; {
@@ -195,23 +201,24 @@ func (s *shape) fits(room []int64, most int) int {
 	return most
 }
 
-// take takes the room of some bundles of a shape.
+// take subtracts the demand of the given number of bundles from room.
 func (s *shape) take(room []int64, bundles int) {
 	for _, w := range s.wants {
 		room[w.column] -= w.units * int64(bundles)
 	}
 }
 
-// has returns what a spot has, by column.
-func (p *packing) has(spot int) []int64 {
-	return p.room[spot*len(p.columns) : (spot+1)*len(p.columns)]
+// has returns the available resources of a candidate, by column. The slice aliases p.room.
+func (p *packing) has(candidate int) []int64 {
+	return p.room[candidate*len(p.columns) : (candidate+1)*len(p.columns)]
 }
 
-// together returns the one node that takes all bundles: that of the group's others, if there are any.
+// together assigns all bundles to one node, or returns nil. If the group already has bundles on a node, only that node
+// is allowed.
 func (p *packing) together() []int {
 	sums := p.sums()
-	for i := range p.spots {
-		if room := p.has(i); p.may(i) && !slices.ContainsFunc(sums, func(w want) bool { return room[w.column] < w.units }) &&
+	for i := range p.candidates {
+		if room := p.has(i); p.allows(i) && !slices.ContainsFunc(sums, func(w want) bool { return room[w.column] < w.units }) &&
 			p.holdsAll(i, func(int) bool { return true }) {
 			return slices.Repeat([]int{i}, p.bundles)
 		}
@@ -219,7 +226,7 @@ func (p *packing) together() []int {
 	return nil
 }
 
-// sums returns what all bundles need, by column. What is more than a number can say is the largest one.
+// sums returns the total demand of all bundles, by column. A sum that would overflow is math.MaxInt64.
 func (p *packing) sums() []want {
 	sums := make([]want, len(p.columns))
 	for i := range sums {
@@ -238,19 +245,20 @@ func (p *packing) sums() []want {
 	return sums
 }
 
-// dense fills one node after the other, each time the one that takes the most of what is left. It also returns how many nodes are new to the group.
+// dense fills one node at a time. It starts with the nodes that already have bundles of the group, and then always
+// picks the candidate with the highest gain. It also returns how many nodes it has added to the group.
 func (p *packing) dense() (at []int, nodes int) {
 	room := slices.Clone(p.room)
 	defer func() { p.room = room }()
-	f := filling{
+	f := searchState{
 		packing: p, at: make([]int, p.bundles), open: slices.Clone(p.order), done: make([]int, len(p.shapes)),
-		scratch: make([]int64, len(p.columns)), gains: make([]float64, len(p.spots)),
+		scratch: make([]int64, len(p.columns)), gains: make([]float64, len(p.candidates)),
 	}
-	for i := range p.spots {
-		if p.spots[i].held > 0 {
+	for i := range p.candidates {
+		if p.candidates[i].held > 0 {
 			f.fill(i)
 		} else {
-			f.gains[i] = p.spots[i].left*(1+1e-9) + float64(p.bundles)*sizeMin
+			f.gains[i] = p.candidates[i].left*(1+1e-9) + float64(p.bundles)*sizeMin
 		}
 	}
 	for ; len(f.open) > 0; nodes++ {
@@ -264,20 +272,21 @@ func (p *packing) dense() (at []int, nodes int) {
 	return f.at, nodes
 }
 
-// filling is where dense stands.
-type filling struct {
+// searchState is the state of the greedy search in dense.
+type searchState struct {
 	*packing
-	at      []int   // the spots of bundles that have one
-	open    []int   // shapes with bundles that have none, the largest first
-	done    []int   // how many bundles of each shape have one
-	scratch []int64 // the room of one spot
-	// gains has for each spot the most that it can take: what it took when it was looked at last, since what is left only shrinks.
+	at      []int   // the candidate of each placed bundle
+	open    []int   // the shapes that have unplaced bundles, in the order of packing.order
+	done    []int   // the number of placed bundles of each shape
+	scratch []int64 // a temporary copy of one candidate's resources
+	// gains holds an optimistic estimate of each candidate's gain. Once a candidate has been checked, the estimate is
+	// its last computed gain, because the set of unplaced bundles only shrinks.
 	gains []float64
 }
 
-// best returns the spot that takes the most of what is left, the first of those that are equal, or -1. It begins with the one that promises the
-// most, so that it need not look at many others.
-func (f *filling) best() int {
+// best returns the candidate with the highest gain, or -1 if no unplaced bundle fits anywhere. The earlier candidate
+// wins a tie. It checks the candidate with the highest estimate first, so that it can skip most other candidates.
+func (f *searchState) best() int {
 	rest, best := 0.0, -1
 	for _, s := range f.open {
 		rest += float64(len(f.shapes[s].bundles)-f.done[s]) * f.sizes[s]
@@ -296,20 +305,20 @@ func (f *filling) best() int {
 		}
 		best, most = -1, 0
 	}
-	looked := -1 // the last spot that was looked at
+	lastChecked := -1 // Equal neighbours reuse the gain of this candidate.
 	for i := range f.gains {
 		most := f.gains[best]
-		if promised := min(f.gains[i], rest); i == best || promised < most || promised == most && i > best {
+		if bound := min(f.gains[i], rest); i == best || bound < most || bound == most && i > best {
 			continue
 		}
-		if f.looks > looksMax {
+		if f.fitChecks > fitChecksMax {
 			break
 		}
-		if looked >= 0 && !f.devices.matter() && slices.Equal(f.has(i), f.has(looked)) {
-			f.gains[i] = f.gains[looked]
+		if lastChecked >= 0 && !f.devices.matter() && slices.Equal(f.has(i), f.has(lastChecked)) {
+			f.gains[i] = f.gains[lastChecked]
 			continue
 		}
-		f.gains[i], looked = f.gain(i), i
+		f.gains[i], lastChecked = f.gain(i), i
 		if f.gains[i] > most || f.gains[i] == most && i < best {
 			best = i
 		}
@@ -317,13 +326,13 @@ func (f *filling) best() int {
 	return best
 }
 
-// gain returns the size of what a spot would take.
-func (f *filling) gain(spot int) (gain float64) {
-	copy(f.scratch, f.has(spot))
-	f.looks += len(f.open)
+// gain returns the total size of the unplaced bundles that fill would assign to a candidate.
+func (f *searchState) gain(candidate int) (gain float64) {
+	copy(f.scratch, f.has(candidate))
+	f.fitChecks += len(f.open)
 	var has []share
 	for _, s := range f.open {
-		if n := f.devices.limit(spot, has, share{s, f.shapes[s].fits(f.scratch, len(f.shapes[s].bundles)-f.done[s])}); n > 0 {
+		if n := f.devices.limit(candidate, has, share{s, f.shapes[s].fits(f.scratch, len(f.shapes[s].bundles)-f.done[s])}); n > 0 {
 			has = f.devices.add(has, share{s, n})
 			f.shapes[s].take(f.scratch, n)
 			gain += float64(n) * f.sizes[s]
@@ -332,35 +341,36 @@ func (f *filling) gain(spot int) (gain float64) {
 	return gain
 }
 
-// fill puts into a spot what it takes.
-func (f *filling) fill(spot int) {
-	room := f.has(spot)
+// fill assigns unplaced bundles to a candidate until no more fit.
+func (f *searchState) fill(candidate int) {
+	room := f.has(candidate)
 	var has []share
 	for _, s := range f.open {
 		bundles := f.shapes[s].bundles[f.done[s]:]
-		n := f.devices.limit(spot, has, share{s, f.shapes[s].fits(room, len(bundles))})
+		n := f.devices.limit(candidate, has, share{s, f.shapes[s].fits(room, len(bundles))})
 		has = f.devices.add(has, share{s, n})
 		f.shapes[s].take(room, n)
 		for _, bundle := range bundles[:n] {
-			f.at[bundle] = spot
+			f.at[bundle] = candidate
 		}
 		f.done[s] += n
 	}
 	f.open = slices.DeleteFunc(f.open, func(s int) bool { return f.done[s] == len(f.shapes[s].bundles) })
 }
 
-// even puts each bundle where the group has the fewest.
+// even assigns each bundle to the candidate that has the fewest bundles of the group, among those with room for it. It
+// returns nil if a bundle fits nowhere.
 func (p *packing) even() []int {
 	room := slices.Clone(p.room)
 	defer func() { p.room = room }()
-	held, turns := make([]int, len(p.spots)), make([]int, len(p.spots))
-	for i := range p.spots {
-		held[i], turns[i] = p.spots[i].held, i
+	held, turns := make([]int, len(p.candidates)), make([]int, len(p.candidates))
+	for i := range p.candidates {
+		held[i], turns[i] = p.candidates[i].held, i
 	}
 	smallsort.Func(turns, func(a, b int) int { return cmp.Or(held[a]-held[b], a-b) })
-	at, has := make([]int, p.bundles), make([][]share, len(p.spots))
+	at, has := make([]int, p.bundles), make([][]share, len(p.candidates))
 	for _, s := range p.order {
-		turn := 0 // none before it has room for this shape
+		turn := 0 // No candidate before this index of turns fits this shape.
 		for _, bundle := range p.shapes[s].bundles {
 			for turn < len(turns) && p.devices.limit(turns[turn], has[turns[turn]], share{s, p.shapes[s].fits(p.has(turns[turn]), 1)}) == 0 {
 				turn++
@@ -368,16 +378,16 @@ func (p *packing) even() []int {
 			if turn == len(turns) {
 				return nil
 			}
-			spot := turns[turn]
-			p.shapes[s].take(p.has(spot), 1)
-			at[bundle], has[spot] = spot, p.devices.add(has[spot], share{s, 1})
-			held[spot]++
+			candidate := turns[turn]
+			p.shapes[s].take(p.has(candidate), 1)
+			at[bundle], has[candidate] = candidate, p.devices.add(has[candidate], share{s, 1})
+			held[candidate]++
 			after := turn + 1
-			for after < len(turns) && held[turns[after]] < held[spot] {
+			for after < len(turns) && held[turns[after]] < held[candidate] {
 				after++
 			}
 			copy(turns[turn:], turns[turn+1:after])
-			turns[after-1] = spot
+			turns[after-1] = candidate
 		}
 	}
 	return at

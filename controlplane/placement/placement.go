@@ -55,11 +55,11 @@ func New() *Cluster {
 func (c *Cluster) Len() int { return len(c.nodes) }
 
 // Put adds or replaces a node. The node has no free resources until its next heartbeat.
-func (c *Cluster) Put(who id.Node, has []*mobulav1.Quantity, tags map[string]string) {
-	c.Drop(who)
+func (c *Cluster) Put(nodeID id.Node, has []*mobulav1.Quantity, tags map[string]string) {
+	c.Drop(nodeID)
 	slot := len(c.nodes)
-	c.slots[who] = slot
-	n := node{id: who, labels: tags}
+	c.slots[nodeID] = slot
+	n := node{id: nodeID, labels: tags}
 	for _, q := range has {
 		if q.GetUnits() <= 0 || slices.Contains(n.owns, q.GetName()) {
 			continue
@@ -80,8 +80,8 @@ func (c *Cluster) Put(who id.Node, has []*mobulav1.Quantity, tags map[string]str
 }
 
 // Drop forgets a node. The last one takes its slot.
-func (c *Cluster) Drop(who id.Node) {
-	slot, known := c.slots[who]
+func (c *Cluster) Drop(nodeID id.Node) {
+	slot, known := c.slots[nodeID]
 	if !known {
 		return
 	}
@@ -101,7 +101,7 @@ func (c *Cluster) Drop(who id.Node) {
 	c.slots[c.nodes[slot].id] = slot
 	c.nodes[last] = node{}
 	c.nodes = c.nodes[:last]
-	delete(c.slots, who)
+	delete(c.slots, nodeID)
 	clear(c.selected)
 }
 
@@ -119,8 +119,8 @@ func (col *column) move(slot, last int) {
 }
 
 // Heartbeat records a node's free resources and its number of queued tasks.
-func (c *Cluster) Heartbeat(who id.Node, free []*mobulav1.Quantity, queued uint32) {
-	slot, known := c.slots[who]
+func (c *Cluster) Heartbeat(nodeID id.Node, free []*mobulav1.Quantity, queued uint32) {
+	slot, known := c.slots[nodeID]
 	if !known {
 		return
 	}
@@ -208,13 +208,13 @@ func (c *Cluster) Find(q *Query) []Choice {
 		}
 		best = keep(best, Choice{Node: c.nodes[slot].id, Tasks: fits, slot: slot, queued: c.nodes[slot].queued}, q.Nodes)
 	}
-	promise(best, needs, q.Tasks)
+	subtractCapacity(best, needs, q.Tasks)
 	return best
 }
 
 // slotOf returns the index of a node, or -1 if the node is not known.
-func (c *Cluster) slotOf(who id.Node) int {
-	if slot, known := c.slots[who]; known {
+func (c *Cluster) slotOf(nodeID id.Node) int {
+	if slot, known := c.slots[nodeID]; known {
 		return slot
 	}
 	return -1
@@ -267,8 +267,8 @@ func compare(a, b Choice) int {
 	return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.queued, b.queued))
 }
 
-// promise subtracts the capacity that the tasks will use.
-func promise(chosen []Choice, needs []need, tasks int) {
+// subtractCapacity subtracts the capacity that the tasks will use.
+func subtractCapacity(chosen []Choice, needs []need, tasks int) {
 	for _, c := range chosen {
 		take := min(tasks, c.Tasks)
 		for _, n := range needs {

@@ -14,15 +14,16 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-func node16(n int) (who id.Node) {
-	binary.BigEndian.PutUint64(who[8:], uint64(n))
-	return who
+func node16(n int) (nodeID id.Node) {
+	binary.BigEndian.PutUint64(nodeID[8:], uint64(n))
+	return nodeID
 }
 
 func units(pairs ...any) []*mobulav1.Quantity {
 	var all []*mobulav1.Quantity
 	for i := 0; i < len(pairs); i += 2 {
-		all = append(all, &mobulav1.Quantity{Name: fmt.Sprint(pairs[i]), Units: int64(pairs[i+1].(int))}) //nolint:errcheck,forcetypeassert // of this file
+		// the tests always pass an int
+		all = append(all, &mobulav1.Quantity{Name: fmt.Sprint(pairs[i]), Units: int64(pairs[i+1].(int))}) //nolint:errcheck,forcetypeassert
 	}
 	return all
 }
@@ -66,7 +67,7 @@ func TestEqualNodesTakeTurns(t *testing.T) {
 	}
 }
 
-// oracle answers as Cluster does, without arrays or anything remembered.
+// oracle is a simple model of Cluster, without dense arrays or caches.
 type oracle map[id.Node]*known
 
 type known struct {
@@ -75,10 +76,10 @@ type known struct {
 	queued      uint32
 }
 
-func (o oracle) fits(who id.Node, q *Query) (fits int64, able bool) {
-	n := o[who]
+func (o oracle) fits(nodeID id.Node, q *Query) (fits int64, able bool) {
+	n := o[nodeID]
 	label, _ := labels.Unmet(n.labels, q.Conditions)
-	if who == q.From || q.Only != (id.Node{}) && who != q.Only || label != "" && !labels.MeetsAny(n.labels, q.Fallbacks) {
+	if nodeID == q.From || q.Only != (id.Node{}) && nodeID != q.Only || label != "" && !labels.MeetsAny(n.labels, q.Fallbacks) {
 		return 0, false
 	}
 	fits = 1<<31 - 1
@@ -97,9 +98,9 @@ func (o oracle) fits(who id.Node, q *Query) (fits int64, able bool) {
 // check compares the choices with what the oracle would choose: equal nodes may come in any order.
 func (o oracle) check(t *rapid.T, q *Query, got []Choice) {
 	var want []Choice
-	for who := range o {
-		if fits, able := o.fits(who, q); able {
-			want = append(want, Choice{Node: who, Tasks: int(fits), queued: o[who].queued})
+	for nodeID := range o {
+		if fits, able := o.fits(nodeID, q); able {
+			want = append(want, Choice{Node: nodeID, Tasks: int(fits), queued: o[nodeID].queued})
 		}
 	}
 	slices.SortFunc(want, func(a, b Choice) int { return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.queued, b.queued)) })
@@ -139,22 +140,22 @@ func TestChoicesAreThoseOfANaiveSearch(t *testing.T) {
 		c, o := New(), oracle{}
 		t.Repeat(map[string]func(*rapid.T){
 			"put": func(t *rapid.T) {
-				who, has, tags := nodes.Draw(t, "node"), quantities.Draw(t, "has"), map[string]string{"zone": zones.Draw(t, "zone")}
-				c.Put(who, has, tags)
-				o[who] = &known{total: map[string]int64{}, free: map[string]int64{}, labels: tags}
+				nodeID, has, tags := nodes.Draw(t, "node"), quantities.Draw(t, "has"), map[string]string{"zone": zones.Draw(t, "zone")}
+				c.Put(nodeID, has, tags)
+				o[nodeID] = &known{total: map[string]int64{}, free: map[string]int64{}, labels: tags}
 				for _, q := range has {
-					o[who].total[q.GetName()] = q.GetUnits()
+					o[nodeID].total[q.GetName()] = q.GetUnits()
 				}
 			},
 			"drop": func(t *rapid.T) {
-				who := nodes.Draw(t, "node")
-				c.Drop(who)
-				delete(o, who)
+				nodeID := nodes.Draw(t, "node")
+				c.Drop(nodeID)
+				delete(o, nodeID)
 			},
 			"beat": func(t *rapid.T) {
-				who, free, queued := nodes.Draw(t, "node"), quantities.Draw(t, "free"), rapid.Uint32Range(0, 2).Draw(t, "queued")
-				c.Heartbeat(who, free, queued)
-				if n := o[who]; n != nil {
+				nodeID, free, queued := nodes.Draw(t, "node"), quantities.Draw(t, "free"), rapid.Uint32Range(0, 2).Draw(t, "queued")
+				c.Heartbeat(nodeID, free, queued)
+				if n := o[nodeID]; n != nil {
 					n.queued, n.free = queued, map[string]int64{}
 					for _, q := range free {
 						n.free[q.GetName()] = min(q.GetUnits(), n.total[q.GetName()])

@@ -103,8 +103,8 @@ func TestBundlesWithSelectorsAndFractionsArePlacedIfTheyFit(t *testing.T) {
 		}
 		got := clusterOfMachines(machines...).Place(g)
 		var at []int
-		for _, who := range got.Nodes {
-			at = append(at, int(who[15])-1)
+		for _, nodeID := range got.Nodes {
+			at = append(at, int(nodeID[15])-1)
 		}
 		if now, ever := canPlace(g, machines, nil, at), canPlace(g, idle, nil, nil); now != (at != nil) || ever == got.Never {
 			t.Fatalf("%s; it fits now: %t, on idle nodes: %t", write(got), now, ever)

@@ -65,10 +65,10 @@ func addFree(portions []portion, sign int64) {
 // setAside places a pending group, appends what that has subtracted to aside, and reports whether the group fits.
 func (c *Cluster) setAside(g *Group, aside *[]portion) bool {
 	nodes := c.placeOrWait(g).Nodes
-	for bundle, who := range nodes {
+	for bundle, nodeID := range nodes {
 		for _, q := range g.Bundles[bundle].GetDemand() {
 			if q.GetUnits() > 0 {
-				*aside = append(*aside, portion{&c.columns[q.GetName()].free[c.slots[who]], q.GetUnits()})
+				*aside = append(*aside, portion{&c.columns[q.GetName()].free[c.slots[nodeID]], q.GetUnits()})
 			}
 		}
 	}
