@@ -1,7 +1,7 @@
-/* Output whose write is deferred, and the thread that writes it when its time has come.
+/* Deferred output, and the thread that writes it when it is due.
  *
- * The thread never takes the interpreter lock, so the delay is bounded whatever user code does. It never blocks on the socket either. Usually
- * the session takes the bytes back earlier, and writes them together with later frames. */
+ * The thread never takes the interpreter lock, so user code cannot delay it. It never blocks on the socket either.
+ * Usually the session takes the bytes back earlier, and writes them together with later frames. */
 #include "fast.h"
 
 #include <errno.h>
@@ -25,7 +25,8 @@ struct Deferred {
     char bytes[OUT_MAX];
 };
 
-/* Writes what the socket takes. After an error the bytes stay, so that the session's next write reports the error. Needs the mutex. */
+/* Writes as many bytes as the socket accepts. After an error the bytes stay, so that the session's next write reports
+ * the error. Needs the mutex. */
 static void write_due(Deferred *self, int64_t now)
 {
     ssize_t sent = send(self->fd, self->bytes, self->size, SEND_FLAGS);

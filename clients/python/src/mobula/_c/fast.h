@@ -1,15 +1,17 @@
-/* The inner loops of the Python client in C. `mobula._wire.pure` is the same in Python, and says what each thing promises; `mobula._wire.hot`
- * chooses. Everything rare is left to methods that the classes above `Core` and `Pipe` have in Python, so each rule is written once.
+/* The inner loops of the Python client, in C. `mobula._wire.pure` implements the same interface in Python, and
+ * documents it. `mobula._wire.hot` selects the implementation. Rare cases are left to the Python subclasses of `Core`
+ * and `Pipe`, so that each of their rules is written once.
  *
- * The module keeps to the limited API of CPython 3.11: one build serves that and every later version. It has static state, so an
- * interpreter with a GIL of its own cannot import it, and takes `mobula._wire.pure`; one that shares the main one's shares the types too.
+ * The module uses the limited API of CPython 3.11, so one build works on 3.11 and all later versions. It has static
+ * state. A subinterpreter with its own GIL therefore cannot import it, and uses `mobula._wire.pure`. A subinterpreter
+ * that shares the main GIL also shares the types.
  *
- * Signals are looked at by the interpreter only: what runs without calling Python is whole or has not begun, and no other thread runs
- * meanwhile, so that a lock which is found free need not be taken. Wherever Python may run, which is also where an object that is not
- * plain is made or freed, references are owned and sizes are read anew.
+ * Only the interpreter runs signal handlers. So C code that holds the GIL and calls no Python code is atomic: no
+ * handler interrupts it, and no other Python thread runs. Such code need not acquire a lock that it finds free.
+ * Wherever Python code may run, the C code must own its references, and must read sizes again afterwards. Creating or
+ * freeing an object can also run Python code, unless the object has a simple type such as bytes or int.
  *
- * Functions return -1 or NULL when they have raised.
- */
+ * A function that raises an exception returns -1 or NULL. */
 #define _GNU_SOURCE
 #define Py_LIMITED_API 0x030B0000
 #define PY_SSIZE_T_CLEAN
@@ -28,21 +30,22 @@
 enum { SEND_FLAGS = MSG_DONTWAIT | MSG_NOSIGNAL };
 enum { OUT_MAX = 65536 }; /* the most bytes whose write is deferred */
 
-/* Of docs/internals/protocol.md, mobula._wire.frames and mobula._wire.pure: the tests hold the two implementations against each other. */
+/* These constants repeat those of the session protocol, mobula._wire.frames and mobula._wire.pure. The tests compare
+ * the C and Python implementations. */
 enum { HEADER_SIZE = 8, FRAME_MAX = 1 << 20, KIND_SUBMIT = 10, KIND_RELEASE = 13, KIND_RESULT = 18, KIND_DONE = 49, TASK_ID = 16, OBJECT_ID = 20, FORMAT_ERROR = 3, VARINT_MAX = 10 };
 
 extern PyTypeObject *ref_type, *core_type, *pipe_type, *poller_type;
 extern PyType_Spec ref_spec, core_spec, pipe_spec, poller_spec;
 extern PyMethodDef ref_functions[];
 
-/* Names of what is called in Python: s_flush is the text "flush". */
+/* Interned names of Python methods and attributes. For example, s_acquire is the string "acquire". */
 #define NAMES(X) \
     X(acquire) X(release) X(locked) X(need) X(parked) X(lock) X(_hold) X(_flush) X(_arm) X(_append_releases) X(_handle) X(_fire) X(_consume) X(_fail) X(_pass_on) \
     X(_on_silence) X(_read) X(_after_dispatch) X(put)
 #define DECLARE_NAME(name) extern PyObject *s_##name;
 NAMES(DECLARE_NAME)
 
-/* What a type with many objects inside needs for each. */
+/* These macros expand a list of object fields into a type's member table, traverse function and clear function. */
 #define MEMBER(type, name, field) {name, T_OBJECT_EX, offsetof(type, field), 0, NULL},
 #define VISIT(type, name, field) Py_VISIT(((type *)op)->field);
 #define CLEAR(type, name, field) Py_CLEAR(((type *)op)->field);
@@ -50,18 +53,18 @@ NAMES(DECLARE_NAME)
 typedef struct Deferred Deferred;
 typedef struct Poller Poller;
 
-/* What a connection writes and reads. */
+/* The input and output buffers of a connection. */
 typedef struct {
     PyObject_HEAD
     PyObject *out;        /* list of frames that wait to be written; guarded by lock */
-    PyObject *lock;       /* the session's */
-    PyObject *write_lock; /* held by whoever writes */
+    PyObject *lock;       /* the session's lock */
+    PyObject *write_lock; /* held by the thread that writes */
     PyObject *tail;       /* bytes that were taken from out and not written yet, or None */
-    PyObject *sent;       /* list with the number that a send returned, until it is taken note of */
-    PyObject *files_out;  /* list of descriptors that go beside frames */
-    PyObject *got;        /* list with what a receive returned, until it is taken note of */
-    PyObject *buffer;     /* bytearray into which is read */
-    PyObject *data;       /* bytes that were read, handled up to at */
+    PyObject *sent;       /* list with the byte count of a send, until those bytes are removed from tail */
+    PyObject *files_out;  /* list of descriptors to send with the frames */
+    PyObject *got;        /* list with the result of a receive, until Conn.receive handles it */
+    PyObject *buffer;     /* bytearray that receives the input */
+    PyObject *data;       /* bytes that were read; those before the offset `at` have been handled */
     PyObject *poller;     /* a Poller, if reads may poll before they sleep */
     Deferred *deferred;   /* bytes that precede out; it is empty while there is a tail, and NULL before its first use */
     long long at, out_bytes;
@@ -78,28 +81,28 @@ typedef struct {
 typedef struct {
     PyObject_HEAD
     PyObject *root;      /* the first 8 bytes of the ids that this session makes */
-    PyObject *lock;      /* guards what follows down to callbacks */
+    PyObject *lock;      /* guards the fields from here to callbacks */
     PyObject *conn;      /* a Pipe */
     PyObject *ended;     /* None while the session is open */
-    PyObject *values;    /* dict: object id -> encoded value, or what stands for it */
+    PyObject *values;    /* dict: object id -> encoded value, or a placeholder */
     PyObject *asked;     /* dict: object ids that the node was asked about */
     PyObject *extra;     /* dict: object ids with more than one hold of this process */
-    PyObject *pending;   /* dict: sequence -> id of the object that is its result, or something rarer */
+    PyObject *pending;   /* dict: sequence -> object id of the result, or another entry that Python handles */
     PyObject *parked;    /* dict: object id -> list of waiters */
     PyObject *callbacks; /* dict: object id -> list of functions */
-    PyObject *leader;    /* who reads, or None */
+    PyObject *leader;    /* the token of the leader, which is the thread that reads the socket; or None */
     PyObject *inbox;     /* deque of tasks, in a worker */
     PyObject *released;  /* list of ids, appended to by finalisers */
-    PyObject *dropped;   /* deque of what else finalisers leave */
-    PyObject *unpinned;  /* likewise */
-    PyObject *unseen;    /* dict: ids of objects that are errors nobody has been told of */
-    PyObject *bell;      /* queue that wakes the flusher, once that runs */
+    PyObject *dropped;   /* deque of closed streams, appended to by finalisers */
+    PyObject *unpinned;  /* deque of pins to release, appended to by finalisers */
+    PyObject *unseen;    /* dict: ids of objects with errors that the program has not retrieved */
+    PyObject *bell;      /* queue that wakes the flusher thread, once the thread has started */
     long long sequence, used_bytes, used_count, credit_bytes, credit_count;
-    long long ids; /* task ids that were made */
+    long long ids; /* the number of task ids created so far */
     long long burst;
-    double last; /* when a frame was appended, of perf_counter's clock */
-    char armed;  /* whether the flusher was told */
-    char news;   /* whether _after_dispatch has something to do */
+    double last; /* when the last frame was appended, in seconds on the monotonic clock */
+    char armed;  /* whether the flusher has been woken */
+    char needs_after_dispatch;   /* set when a dispatch leaves work for _after_dispatch */
 } Core;
 
 #define CORE_OBJECTS(X) \
@@ -130,15 +133,15 @@ static inline bool is_dict(PyObject *object)
     return object != NULL && PyDict_Check(object);
 }
 
-/* module.c: calls a method of no arguments for its effect. */
+/* module.c: calls a method without arguments, and discards its result. */
 int call(PyObject *object, PyObject *method);
-/* Releases a lock whatever has been raised, which stays raised; returns status, or -1. */
+/* Releases a lock, and preserves any pending exception. Returns status, or -1 if the release fails. */
 int unlock(PyObject *lock, int status);
 /* Raises a ProtocolError; the format may have one %lld. */
 void protocol_error(const char *format, long long n);
 /* Returns mobula._wire.frames.ProtocolError. */
 PyObject *protocol_error_class(void);
-/* Frees an object with clear. */
+/* Frees an object after calling `clear` on it. */
 void dealloc(PyObject *op, inquiry clear);
 
 /* deferred.c: starts the thread for a socket. Returns NULL, without raising, if there is no memory or no thread. */
@@ -157,24 +160,27 @@ PollOutcome poll_briefly(Poller *self, int fd);
 /* Records that input has come. */
 void wait_ended(Poller *self, int64_t now);
 
-/* pipe.c: whether __init__ has set everything. */
+/* pipe.c: reports whether __init__ has set all fields. If not, it raises RuntimeError. */
 bool is_open(Pipe *pipe);
-/* Writes what waits, if nobody else writes, no descriptors go with it, and the socket takes it at once: 1 then; 0 leaves the rest to
- * Conn.flush, as errors of the socket, which come again there. */
+/* Tries to write all pending output without blocking, and returns 1 on success. Returns 0 if another thread is writing,
+ * descriptors must be sent, or the socket does not accept all bytes. Conn.flush must then write the rest. A socket
+ * error also returns 0, because Conn.flush will get the same error. */
 int send_now(Pipe *pipe);
-/* Has the pending output written by the time `due` of monotonic_ns, and returns 1. Returns 0 if the caller must write the output now. */
+/* Schedules the pending output to be written by the time `due` of monotonic_ns, and returns 1. Returns 0 if the caller
+ * must write the output now. */
 int send_later(Pipe *pipe, int64_t due);
-/* Reads once, waiting for as long as it takes unless flags say otherwise: 1 when bytes came, 0 when none came in time, 2 when Conn.receive
- * has to look at what came. */
+/* Reads once. It waits for up to wait_ms, unless flags has MSG_DONTWAIT. Returns 1 if bytes arrived, and 0 if none
+ * arrived in time. Returns 2 if Conn.receive must handle the result, which has descriptors or is the end of the
+ * stream. */
 int receive(Pipe *pipe, int flags);
 /* The flags of a read that waits. */
 extern const int receive_flags;
 
-/* session.c: whether __init__ has set everything. */
-bool is_whole(Core *self);
-/* Writes what is pending, with what was released. */
+/* session.c: reports whether __init__ has set all fields. If not, it raises RuntimeError. */
+bool is_initialized(Core *self);
+/* Writes the pending output and the pending releases. */
 int flush(Core *self);
-/* Writes the header of a frame, or a varint, and returns what is behind it. */
+/* These functions write a frame header or a varint, and return the position after it. */
 unsigned char *put_header(unsigned char *p, Py_ssize_t size, int kind);
 unsigned char *put_varint(unsigned char *p, uint64_t n);
 PyObject *done_frame(PyObject *module, PyObject *args);

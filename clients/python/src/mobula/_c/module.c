@@ -1,4 +1,4 @@
-/* The module mobula._fast, and what its parts share. */
+/* The module mobula._fast, and the functions that its files share. */
 #include "fast.h"
 
 PyTypeObject *ref_type, *core_type, *pipe_type, *poller_type;

@@ -1,4 +1,4 @@
-/* What a connection writes and reads: the base of mobula._wire.conn.Conn. */
+/* Pipe, the base class of mobula._wire.conn.Conn, which writes and reads a connection's bytes. */
 #include "fast.h"
 
 #include <errno.h>
@@ -9,7 +9,7 @@ const int receive_flags = MSG_CMSG_CLOEXEC;
 #else
 const int receive_flags = 0;
 #endif
-enum { FILES_MAX = 16 }; /* descriptors that may come at once, as in mobula._wire.conn */
+enum { FILES_MAX = 16 }; /* the most descriptors in one receive, as in mobula._wire.conn */
 
 static PyMemberDef pipe_members[] = {
     PIPE_OBJECTS(MEMBER)
@@ -49,7 +49,8 @@ bool is_open(Pipe *pipe)
     return false;
 }
 
-/* Whether nobody holds a lock: then what follows needs it not until Python runs again. -1 when it raises. */
+/* Reports whether a lock is free. If so, the caller need not acquire it until Python code runs again. Returns -1 if it
+ * raises. */
 static int is_free(PyObject *lock)
 {
     PyObject *locked = PyObject_CallMethodObjArgs(lock, s_locked, NULL);
@@ -58,7 +59,7 @@ static int is_free(PyObject *lock)
     return status;
 }
 
-/* Returns the frames that wait as one. */
+/* Concatenates frames into one bytes object. */
 static PyObject *join(PyObject *frames)
 {
     Py_ssize_t size = 0, count = PyList_Size(frames);
@@ -82,7 +83,8 @@ static PyObject *join(PyObject *frames)
     return joined;
 }
 
-/* Reports whether the pending output may be taken: nobody writes or appends, and no descriptors go with it. Returns -1 if it raises. */
+/* Reports whether the pending output may be taken: no thread is writing or appending, and no descriptors must be sent.
+ * Returns -1 if it raises. */
 static int may_take_output(Pipe *pipe)
 {
     if (!is_open(pipe))
@@ -100,7 +102,7 @@ static int clear_output(Pipe *pipe)
 }
 
 /* Takes the deferred bytes back, and returns them followed by `later`. It steals that reference, which may be NULL after an error. */
-static PyObject *behind_deferred(Pipe *pipe, PyObject *later)
+static PyObject *prepend_deferred(Pipe *pipe, PyObject *later)
 {
     if (later == NULL || pipe->deferred == NULL)
         return later;
@@ -127,7 +129,7 @@ int send_later(Pipe *pipe, int64_t due)
 static PyObject *pipe_take_deferred(PyObject *op, PyObject *Py_UNUSED(none))
 {
     Pipe *pipe = (Pipe *)op;
-    PyObject *data = is_open(pipe) ? behind_deferred(pipe, PyBytes_FromString("")) : NULL;
+    PyObject *data = is_open(pipe) ? prepend_deferred(pipe, PyBytes_FromString("")) : NULL;
     if (data == NULL)
         return NULL;
     if (PyBytes_Size(data) > 0) {
@@ -151,7 +153,7 @@ int send_now(Pipe *pipe)
     int status = may_take_output(pipe);
     if (status <= 0)
         return status;
-    PyObject *data = behind_deferred(pipe, join(pipe->out)), *number;
+    PyObject *data = prepend_deferred(pipe, join(pipe->out)), *number;
     if (data == NULL || clear_output(pipe) < 0) {
         Py_XDECREF(data);
         return -1;
@@ -165,7 +167,7 @@ int send_now(Pipe *pipe)
     pipe->tail = data;
     number = sent > 0 ? PyLong_FromSsize_t(sent) : NULL;
     if (number != NULL && PyList_Append(pipe->sent, number) < 0)
-        PyErr_Clear(); /* without memory for that the peer gets the bytes twice, and ends the session */
+        PyErr_Clear(); /* out of memory: the peer will get the bytes twice, and close the session */
     Py_XDECREF(number);
     return 0;
 }
@@ -176,7 +178,8 @@ static PyObject *pipe_send_now(PyObject *op, PyObject *Py_UNUSED(none))
     return status < 0 ? NULL : PyBool_FromLong(status);
 }
 
-/* Appends what was read beside descriptors, or the end of the stream, to got, for Conn.receive. */
+/* Appends the result of a read to `got`, for Conn.receive. The read has received descriptors or the end of the
+ * stream. */
 static int note(Pipe *pipe, ssize_t count, struct msghdr *message)
 {
     PyObject *ancillary = PyList_New(0), *entry = NULL;
@@ -193,7 +196,7 @@ static int note(Pipe *pipe, ssize_t count, struct msghdr *message)
     return status;
 }
 
-/* Puts the bytes of buffer behind those of data that were not handled yet. */
+/* Replaces `data` with its unhandled bytes, followed by the first `count` bytes of `buffer`. */
 static int take(Pipe *pipe, ssize_t count)
 {
     Py_ssize_t rest = PyBytes_Size(pipe->data) - (Py_ssize_t)pipe->at;
@@ -213,7 +216,8 @@ static int take(Pipe *pipe, ssize_t count)
     return 0;
 }
 
-/* Is recvmsg, but waits in poll. Linux wakes a thread that waits in recvmsg also when its peer reads, which doubles the wake-ups of a call. */
+/* Works like recvmsg, but waits in poll. Linux also wakes a thread that waits in recvmsg when its peer reads, which
+ * would double the wake-ups of a call. */
 static ssize_t await_message(int fd, int wait_ms, struct msghdr *message, int flags)
 {
     struct pollfd input = {.fd = fd, .events = POLLIN};
@@ -223,7 +227,8 @@ static ssize_t await_message(int fd, int wait_ms, struct msghdr *message, int fl
     return ready > 0 ? recvmsg(fd, message, flags) : -1;
 }
 
-/* Is await_message, but polls first. After a poll without input it fails with EINTR, because a signal may have arrived meanwhile. */
+/* Works like await_message, but polls first. After a poll without input it fails with EINTR, because a signal may have
+ * arrived meanwhile. */
 static ssize_t poll_for_message(Poller *poller, int fd, int wait_ms, struct msghdr *message, int flags)
 {
     PollOutcome outcome = poll_briefly(poller, fd);
@@ -234,7 +239,7 @@ static ssize_t poll_for_message(Poller *poller, int fd, int wait_ms, struct msgh
     return outcome == READABLE ? recvmsg(fd, message, flags) : await_message(fd, wait_ms, message, flags);
 }
 
-/* Is receive. The poller may be NULL. */
+/* Implements receive. The poller may be NULL. */
 static int receive_with(Poller *poller, Pipe *pipe, int flags)
 {
     _Alignas(struct cmsghdr) char control[CMSG_SPACE(FILES_MAX * sizeof(int))];
@@ -265,7 +270,7 @@ static int receive_with(Poller *poller, Pipe *pipe, int flags)
         return note(pipe, count, &message) < 0 ? -1 : 2;
     if (errno == EAGAIN || errno == EWOULDBLOCK)
         return 0;
-    protocol_error(strerror(errno), 0); /* no OSError: a signal handler may raise one, above */
+    protocol_error(strerror(errno), 0); /* An OSError could be confused with one that a signal handler raises above. */
     return -1;
 }
 
@@ -288,15 +293,15 @@ static PyObject *pipe_receive_now(PyObject *op, PyObject *flags)
 }
 
 static PyMethodDef pipe_methods[] = {
-    {"_send_now", pipe_send_now, METH_NOARGS, PyDoc_STR("Writes what waits, if it can go at once and whole; False leaves it to flush.")},
+    {"_send_now", pipe_send_now, METH_NOARGS, PyDoc_STR("Writes the pending output without blocking. Returns False if flush must finish.")},
     {"_take_deferred", pipe_take_deferred, METH_NOARGS, PyDoc_STR("Moves the deferred output to _tail. Needs _write_lock.")},
     {"_stop_deferring", pipe_stop_deferring, METH_NOARGS, PyDoc_STR("Discards the deferred output, and stops the thread that writes it.")},
-    {"_receive_now", pipe_receive_now, METH_O, PyDoc_STR("Reads once: True when bytes came, False when not, None when what came is in _got.")},
+    {"_receive_now", pipe_receive_now, METH_O, PyDoc_STR("Reads once. Returns whether bytes arrived, or None if the result is in _got.")},
     {NULL, NULL, 0, NULL},
 };
 
 static PyType_Slot pipe_slots[] = {
-    {Py_tp_doc, (void *)PyDoc_STR("What a connection writes and reads.")},
+    {Py_tp_doc, (void *)PyDoc_STR("The input and output buffers of a connection.")},
     {Py_tp_members, pipe_members},
     {Py_tp_methods, pipe_methods},
     {Py_tp_traverse, (void *)pipe_traverse},

@@ -1,13 +1,14 @@
-/* Refs: the base of mobula.ObjectRef, and what is done to many of them at once. */
+/* Ref, the base class of mobula.ObjectRef, and operations on lists of refs. */
 #include "fast.h"
 
-/* The garbage collector does not see that it has its session: a session has refs only in callbacks that wait, which its end calls. */
+/* A Ref does not report its session to the garbage collector. No cycle can leak: a session keeps refs only in pending
+ * callbacks, and it calls those when it closes. */
 typedef struct {
     PyObject_HEAD
     PyObject *id;      /* bytes */
-    PyObject *session; /* that has a hold for it */
+    PyObject *session; /* the session that holds the object for this ref */
     PyObject *weak;    /* weak references */
-    char method;       /* whether a call of an actor's method makes it */
+    char method;       /* whether the object is the result of an actor method */
 } Ref;
 
 static PyMemberDef ref_members[] = {
@@ -44,7 +45,8 @@ static int ref_init(PyObject *op, PyObject *args, PyObject *keywords)
 void arm(Core *session)
 {
     PyObject *bell = session->bell;
-    if (bell != NULL && bell != Py_None) { /* no Python code runs, in which what a signal handler raises would be lost */
+    /* This path runs no Python code, where an exception from a signal handler would be lost. */
+    if (bell != NULL && bell != Py_None) {
         session->armed = 1;
         Py_INCREF(bell);
         PyObject *rung = PyObject_CallMethodObjArgs(bell, s_put, Py_None, NULL);
@@ -72,7 +74,8 @@ static void ref_dealloc(PyObject *op)
         PyObject *kind, *value, *traceback;
         PyErr_Fetch(&kind, &value, &traceback);
         if (session->released == NULL || PyList_Append(session->released, self->id) < 0)
-            PyErr_Clear(); /* the session is being freed itself, or there is no memory: the node drops the hold when this process ends */
+            /* The session is being freed, or memory is exhausted. The node drops the hold when this process exits. */
+            PyErr_Clear();
         else if (!session->armed)
             arm(session);
         PyErr_Restore(kind, value, traceback);
@@ -100,7 +103,7 @@ static PyObject *ref_compare(PyObject *a, PyObject *b, int operation)
 }
 
 static PyType_Slot ref_slots[] = {
-    {Py_tp_doc, (void *)PyDoc_STR("An id, and the hold of a session that goes with it.")},
+    {Py_tp_doc, (void *)PyDoc_STR("An object id, and a session's hold on that object.")},
     {Py_tp_members, ref_members},
     {Py_tp_init, (void *)ref_init},
     {Py_tp_new, (void *)PyType_GenericNew},
@@ -145,8 +148,8 @@ static bool follows(PyObject *before, PyObject *id)
                               memcmp(PyBytes_AsString(before), PyBytes_AsString(id), OBJECT_ID) < 0);
 }
 
-/* Returns the ids of a list of refs of exactly one class, or NULL without an exception when something else is among them. *ascend tells
- * whether each comes after the one before. */
+/* Returns the ids of a list of refs. If an item's class is not exactly `type`, it returns NULL without raising. It sets
+ * *ascend to whether the ids are strictly ascending. */
 static PyObject *collect_ids(PyObject *refs, PyTypeObject *type, bool *ascend)
 {
     Py_ssize_t count = PyList_Size(refs);
@@ -174,7 +177,8 @@ static PyObject *ids_of(PyObject *args, const char *format, bool unique)
     if (!PyArg_ParseTuple(args, format, &PyList_Type, &refs, &PyType_Type, &type))
         return NULL;
     PyObject *ids = PyType_IsSubtype(type, ref_type) ? collect_ids(refs, type, &ascend) : NULL;
-    if (ids != NULL && unique && !ascend) { /* ids that ascend, as those of calls in a row do, need no set */
+    /* Ascending ids, such as those of consecutive calls, are unique and need no set. */
+    if (ids != NULL && unique && !ascend) {
         PyObject *set = PyFrozenSet_New(ids);
         if (set == NULL || PySet_Size(set) != PyList_Size(ids))
             Py_CLEAR(ids);
@@ -257,12 +261,12 @@ PyMethodDef ref_functions[] = {
     {"decode_scalar", decode_scalar, METH_O, PyDoc_STR("Returns the scalar of a portable form, or Ellipsis.")},
     {"encode_arguments", (PyCFunction)(void (*)(void))encode_arguments, METH_FASTCALL, PyDoc_STR("Encodes arguments that are scalars and refs, or returns None.")},
     {"decode_arguments", decode_arguments, METH_O, PyDoc_STR("Returns the arguments in an encoded value if all are scalars, or None.")},
-    {"make_refs", make_refs, METH_VARARGS, PyDoc_STR("Makes refs of a class of ids that a session holds already.")},
-    {"ref_ids", ref_ids, METH_VARARGS, PyDoc_STR("Returns the ids of a list of refs of exactly one class; None when it is not that.")},
-    {"unique_ids", unique_ids, METH_VARARGS, PyDoc_STR("Returns the ids of a list of refs of exactly one class, none twice; None when it is not that.")},
-    {"has_ids", has_ids, METH_VARARGS, PyDoc_STR("Reports whether these very objects are the ids of a list of refs of exactly one class.")},
-    {"first_ready", first_ready, METH_VARARGS, PyDoc_STR("Returns where the first ids that are ready stand, so many at most.")},
+    {"make_refs", make_refs, METH_VARARGS, PyDoc_STR("Creates refs of the given class for ids that a session already holds.")},
+    {"ref_ids", ref_ids, METH_VARARGS, PyDoc_STR("Returns the ids of a list of refs of exactly the given class, or None for any other list.")},
+    {"unique_ids", unique_ids, METH_VARARGS, PyDoc_STR("Works like ref_ids, but also returns None if an id is repeated.")},
+    {"has_ids", has_ids, METH_VARARGS, PyDoc_STR("Reports whether refs of exactly the given class have these ids, compared by identity.")},
+    {"first_ready", first_ready, METH_VARARGS, PyDoc_STR("Returns the indexes of the first ready ids, up to the given number.")},
     {"done_frame", done_frame, METH_VARARGS, PyDoc_STR("Returns the frame of a task that has one small result.")},
-    {"split_ids", split_ids, METH_O, PyDoc_STR("Returns the ids that stand one after the other.")},
+    {"split_ids", split_ids, METH_O, PyDoc_STR("Splits concatenated object ids into a list.")},
     {NULL, NULL, 0, NULL},
 };

@@ -1,7 +1,9 @@
-/* Results of a session, and the thread that waits for one. */
+/* The dispatch of results, and the read loop of the leader. The leader is the one waiting thread that reads the
+ * socket. */
 #include "fast.h"
 
-/* Reads a varint of up to 64 bits from [*at, stop) and moves *at behind it; false when it is cut off or longer. */
+/* Reads a varint of up to 64 bits from [*at, stop), and advances *at past it. Returns false if it is truncated or too
+ * long. */
 bool get_varint(const unsigned char *data, Py_ssize_t *at, Py_ssize_t stop, uint64_t *n)
 {
     *n = 0;
@@ -26,7 +28,8 @@ static unsigned le16(const unsigned char *p)
     return (unsigned)p[0] | (unsigned)p[1] << 8;
 }
 
-/* What Waiter.tell does. No Python code runs, in which what a signal handler raises would leave a thread to wait for ever. */
+/* Implements Waiter.tell without running Python code. An exception from a signal handler in such code could leave a
+ * thread waiting forever. */
 static int tell(PyObject *waiter)
 {
     PyObject *need = PyObject_GetAttr(waiter, s_need), *parked = PyObject_GetAttr(waiter, s_parked), *lock = PyObject_GetAttr(waiter, s_lock);
@@ -42,7 +45,7 @@ static int tell(PyObject *waiter)
     return status;
 }
 
-/* Tells each who is parked on a key that one thing came. */
+/* Notifies every waiter that is parked on a key that one of its awaited items has arrived. */
 static int tell_all(Core *self, PyObject *key)
 {
     PyObject *waiters = PyDict_Size(self->parked) > 0 ? PyDict_GetItemWithError(self->parked, key) : NULL;
@@ -58,19 +61,19 @@ static int tell_all(Core *self, PyObject *key)
 
 PyObject *core_tell(PyObject *op, PyObject *key)
 {
-    if (!is_whole((Core *)op) || tell_all((Core *)op, key) < 0)
+    if (!is_initialized((Core *)op) || tell_all((Core *)op, key) < 0)
         return NULL;
     Py_RETURN_NONE;
 }
 
-/* Tells those who wait for an object, and has its callbacks called later. */
+/* Notifies the waiters of an object, and schedules its callbacks. */
 static int announce(Core *self, PyObject *oid)
 {
     if (tell_all(self, oid) < 0)
         return -1;
     int watched = PyDict_Size(self->callbacks) > 0 ? PyDict_Contains(self->callbacks, oid) : 0;
     if (watched > 0) {
-        self->news = 1;
+        self->needs_after_dispatch = 1;
         PyObject *none = PyObject_CallMethodObjArgs((PyObject *)self, s__fire, oid, NULL);
         Py_XDECREF(none);
         watched = none == NULL ? -1 : 0;
@@ -78,7 +81,7 @@ static int announce(Core *self, PyObject *oid)
     return watched < 0 || PyErr_Occurred() ? -1 : 0;
 }
 
-/* Gives the object of a pending call its value, unless nobody has a ref of it any more. */
+/* Completes a pending call. It stores the result, unless all refs to the object have been released. */
 static int settle(Core *self, PyObject *key, PyObject *oid, const unsigned char *data, Py_ssize_t size)
 {
     int held = PyDict_Contains(self->values, oid);
@@ -92,14 +95,15 @@ static int settle(Core *self, PyObject *key, PyObject *oid, const unsigned char 
     return held < 0 ? -1 : PyDict_DelItem(self->pending, key);
 }
 
-/* Reports whether an encoded value begins as an error does: with its format. */
+/* Reports whether an encoded value starts with the format field of an error. */
 static bool is_error(const unsigned char *data, uint64_t size)
 {
     return size > 1 && data[0] == 8 && data[1] == FORMAT_ERROR;
 }
 
-/* Handles the Result in [at, stop) if it is the plain one of a call: the fields sequence and value, in that order, and no error. 0 when it
- * is not, -1 when something was raised; otherwise *consumed counts the value. */
+/* Handles the Result in [at, stop) in the common case: it has only the fields sequence and value, in that order, and
+ * the value is not an error. It then adds the value's size to *consumed and returns 1. Returns 0 in other cases, and -1
+ * if it raises. */
 static int plain_result(Core *self, const unsigned char *data, Py_ssize_t at, Py_ssize_t stop, long long *consumed)
 {
     uint64_t sequence, length;
@@ -124,10 +128,10 @@ static int plain_result(Core *self, const unsigned char *data, Py_ssize_t at, Py
     return status;
 }
 
-/* Gives any frame to Python's handlers. */
+/* Passes a frame to the handlers in Python. */
 static int handle(Core *self, unsigned kind, const unsigned char *payload, Py_ssize_t size)
 {
-    self->news = 1;
+    self->needs_after_dispatch = 1;
     PyObject *none = NULL, *number = PyLong_FromLong((long)kind), *bytes = PyBytes_FromStringAndSize((const char *)payload, size);
     if (number != NULL && bytes != NULL)
         none = PyObject_CallMethodObjArgs((PyObject *)self, s__handle, number, bytes, NULL);
@@ -137,7 +141,7 @@ static int handle(Core *self, unsigned kind, const unsigned char *payload, Py_ss
     return none == NULL ? -1 : 0;
 }
 
-/* Handles the whole frames of data from *at on, and moves *at behind each that was handled. */
+/* Handles the complete frames in data, starting at *at. It advances *at past each frame that it has handled. */
 static int dispatch(Core *self, const unsigned char *data, Py_ssize_t end, Py_ssize_t *at, long long *consumed)
 {
     while (end - *at >= HEADER_SIZE) {
@@ -162,14 +166,14 @@ static int dispatch(Core *self, const unsigned char *data, Py_ssize_t end, Py_ss
     return 0;
 }
 
-/* Counts the bytes of the results that dispatch has handled. What was raised stays raised. */
+/* Counts the bytes of the results that dispatch has handled. It preserves any pending exception. */
 static int consume(Core *self, long long consumed)
 {
     PyObject *type, *value, *traceback;
     PyErr_Fetch(&type, &value, &traceback);
     PyObject *n = PyLong_FromLongLong(consumed), *granted = n == NULL ? NULL : PyObject_CallMethodObjArgs((PyObject *)self, s__consume, n, NULL);
     if (granted != Py_False)
-        self->news = 1;
+        self->needs_after_dispatch = 1;
     Py_XDECREF(granted);
     Py_XDECREF(n);
     if (type != NULL)
@@ -177,7 +181,7 @@ static int consume(Core *self, long long consumed)
     return type != NULL || granted == NULL ? -1 : 0;
 }
 
-/* Handles all whole frames that were received. Needs the lock and the lead. */
+/* Handles all complete frames that were received. The caller must be the leader and hold the lock. */
 static int dispatch_all(Core *self)
 {
     Pipe *pipe = pipe_of(self);
@@ -201,12 +205,12 @@ static int dispatch_all(Core *self)
 
 PyObject *core_dispatch(PyObject *op, PyObject *Py_UNUSED(none))
 {
-    if (!is_whole((Core *)op) || dispatch_all((Core *)op) < 0)
+    if (!is_initialized((Core *)op) || dispatch_all((Core *)op) < 0)
         return NULL;
     Py_RETURN_NONE;
 }
 
-/* Has the session end for an error of the connection, which is cleared; anything else stays raised. */
+/* If the pending exception is a ProtocolError, clears it and fails the session. Any other exception stays pending. */
 static int fail(Core *self)
 {
     PyObject *type, *value, *traceback, *none = NULL;
@@ -230,11 +234,11 @@ static int fail(Core *self)
     return none == NULL ? -1 : 0;
 }
 
-/* Reads once, waiting for as long as it takes, and handles what came. Only the leader calls it. */
+/* Performs one blocking read, and handles the input. Only the leader calls it. */
 static int read_once(Core *self)
 {
     int came = PyList_Size(pipe_of(self)->got) ? 2 : pipe_of(self)->fresh ? 1 : receive(pipe_of(self), receive_flags);
-    if (came == 2) { /* Conn.receive looks at it */
+    if (came == 2) { /* Conn.receive must handle this input. */
         PyObject *none = PyObject_CallMethodObjArgs((PyObject *)self, s__read, Py_None, NULL);
         Py_XDECREF(none);
         return none == NULL ? -1 : 0;
@@ -249,13 +253,13 @@ static int read_once(Core *self)
     Py_DECREF(lock);
     if (status < 0)
         return fail(self);
-    if (!self->news)
+    if (!self->needs_after_dispatch)
         return 0;
-    self->news = 0;
+    self->needs_after_dispatch = 0;
     return call((PyObject *)self, s__after_dispatch);
 }
 
-/* Tells whether what a thread wants is still to come. */
+/* Reports whether a thread must keep waiting. */
 typedef bool (*Wants)(Core *self, PyObject *what);
 
 static bool wants_value(Core *self, PyObject *oid)
@@ -263,7 +267,7 @@ static bool wants_value(Core *self, PyObject *oid)
     return PyDict_GetItemWithError(self->values, oid) == Py_None;
 }
 
-/* Whether the value of an object is pending, and comes unasked. */
+/* Reports whether an object is the pending result of a call, which the node sends without a request. */
 static bool wants_result(Core *self, PyObject *oid)
 {
     return PyDict_Size(self->pending) > 0 && wants_value(self, oid) && PyDict_Contains(self->asked, oid) == 0;
@@ -274,8 +278,9 @@ static bool wants_work(Core *self, PyObject *inbox)
     return self->ended == Py_None && PyObject_Size(inbox) == 0;
 }
 
-/* Becomes the leader if nobody is, and it wants something; *leads tells. Nobody else uses the same token at a time. */
-static int begin_to_lead(Core *self, PyObject *token, Wants wants, bool *leads)
+/* Makes this thread the leader if there is no leader and `wants` returns true. It stores the outcome in *leads. No
+ * other thread uses the same token at the same time. */
+static int try_become_leader(Core *self, PyObject *token, Wants wants, bool *leads)
 {
     PyObject *lock = self->lock;
     Py_INCREF(lock);
@@ -293,8 +298,9 @@ static int begin_to_lead(Core *self, PyObject *token, Wants wants, bool *leads)
     return status;
 }
 
-/* Hands the lead on, whatever has been raised, which stays raised. It is given up before any call, where an interrupt may come. */
-static int end_to_lead(Core *self, int status)
+/* Passes leadership to another waiter, and preserves any pending exception. It clears the leader before it calls Python
+ * code, which an interrupt could abort. */
+static int stop_leading(Core *self, int status)
 {
     PyObject *type, *value, *traceback, *leader = self->leader;
     PyErr_Fetch(&type, &value, &traceback);
@@ -307,17 +313,17 @@ static int end_to_lead(Core *self, int status)
     return handed < 0 ? -1 : status;
 }
 
-/* Reads, if nobody else does, for as long as something is wanted. */
+/* If there is no leader and `first` returns true, becomes the leader and reads while `further` returns true. */
 static PyObject *lead(Core *self, PyObject *token, Wants first, Wants further)
 {
     bool leads = false;
-    int status = begin_to_lead(self, token, first, &leads);
+    int status = try_become_leader(self, token, first, &leads);
     if (leads) {
         if (status == 0)
             status = flush(self);
         while (status == 0 && further(self, token))
             status = read_once(self);
-        status = end_to_lead(self, PyErr_Occurred() ? -1 : status);
+        status = stop_leading(self, PyErr_Occurred() ? -1 : status);
     }
     if (status < 0)
         return NULL;
@@ -327,13 +333,13 @@ static PyObject *lead(Core *self, PyObject *token, Wants first, Wants further)
 PyObject *core_lead_for(PyObject *op, PyObject *oid)
 {
     ((Core *)op)->burst = 0;
-    return is_whole((Core *)op) ? lead((Core *)op, oid, wants_result, wants_value) : NULL;
+    return is_initialized((Core *)op) ? lead((Core *)op, oid, wants_result, wants_value) : NULL;
 }
 
 PyObject *core_lead_for_work(PyObject *op, PyObject *Py_UNUSED(none))
 {
     Core *self = (Core *)op;
-    if (!is_whole(self))
+    if (!is_initialized(self))
         return NULL;
     PyObject *inbox = self->inbox;
     Py_INCREF(inbox);

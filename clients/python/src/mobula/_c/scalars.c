@@ -161,7 +161,7 @@ static PyObject *get_scalar(Input *in)
     return code < INT8 ? PyLong_FromUnsignedLongLong(bits) : PyLong_FromLongLong((long long)((bits ^ sign) - sign));
 }
 
-/* Returns what was decoded if that was the whole input. Otherwise it clears any error and returns the answer that declines. */
+/* Returns `decoded` if the whole input was consumed. Otherwise it clears any error and returns `declined`. */
 static PyObject *whole_or(PyObject *decoded, Input *in, PyObject *declined)
 {
     if (decoded != NULL && in->at == in->end)

@@ -1,7 +1,7 @@
 /* Calls and holds of a session: the base of mobula._session.objects.Objects. */
 #include "fast.h"
 
-/* Of mobula._wire.pure, which says why. */
+/* mobula._wire.pure explains these constants. */
 enum { BURST_FREE = 2, BURST_EVERY = 32, RELEASES = 64 };
 static const double BURST_SECONDS = 300e-6, DEFER_SECONDS = 0.001, DEFER_QUEUED_SECONDS = 0.004;
 
@@ -52,7 +52,7 @@ static void core_dealloc(PyObject *op)
     dealloc(op, core_clear);
 }
 
-bool is_whole(Core *self)
+bool is_initialized(Core *self)
 {
     if (self->root != NULL && PyBytes_Check(self->root) && PyBytes_Size(self->root) == TASK_ID - 8 && self->lock != NULL && self->conn != NULL &&
         PyObject_TypeCheck(self->conn, pipe_type) && self->ended != NULL && is_dict(self->values) && is_dict(self->asked) && is_dict(self->extra) &&
@@ -72,13 +72,13 @@ static void next_id(Core *self, unsigned char *id)
 static PyObject *core_new_id(PyObject *op, PyObject *Py_UNUSED(none))
 {
     unsigned char id[TASK_ID];
-    if (!is_whole((Core *)op))
+    if (!is_initialized((Core *)op))
         return NULL;
     next_id((Core *)op, id);
     return PyBytes_FromStringAndSize((char *)id, TASK_ID);
 }
 
-/* Appends a whole frame to what goes out. Needs the lock. */
+/* Appends a complete frame to the pending output. Needs the lock. */
 static int append_frame(Core *self, PyObject *data)
 {
     pipe_of(self)->out_bytes += PyBytes_Size(data);
@@ -94,7 +94,7 @@ unsigned char *put_header(unsigned char *p, Py_ssize_t size, int kind)
     return p + 3;
 }
 
-/* submit_plain with the lock: enters the call of the id and appends its frame. */
+/* Records a pending call and appends its Submit frame. This is the part of submit_plain that needs the lock. */
 static int enter_call(Core *self, PyObject *oid, PyObject *fields)
 {
     unsigned char number[VARINT_MAX];
@@ -104,7 +104,8 @@ static int enter_call(Core *self, PyObject *oid, PyObject *fields)
         Py_XDECREF(none);
         if (none == NULL)
             return -1;
-        digits = put_varint(number, (uint64_t)self->sequence + 1) - number; /* others have submitted meanwhile */
+        /* Other threads may have submitted calls meanwhile. */
+        digits = put_varint(number, (uint64_t)self->sequence + 1) - number;
         size = length + digits + TASK_ID + 3;
     }
     PyObject *data = PyBytes_FromStringAndSize(NULL, HEADER_SIZE + size), *key = PyLong_FromLongLong(self->sequence + 1);
@@ -131,7 +132,7 @@ end:
     return status;
 }
 
-/* Takes what was released out of values. Needs the lock. */
+/* Removes the released ids from `values`, and returns the ids that it has removed. Needs the lock. */
 static PyObject *drop_released(Core *self)
 {
     PyObject *gone = PyList_New(0);
@@ -161,7 +162,8 @@ static int append_release(Core *self, PyObject *oid)
     return status;
 }
 
-/* Has the node told of what was released: one ref, as after a call at a time, here; more, and what is rare, in Python. Needs the lock. */
+/* Reports released refs to the node. C handles a single ref, which is usual when a program makes one call at a time.
+ * Python handles all other cases. Needs the lock. */
 static int append_releases(Core *self)
 {
     if (self->ended != Py_None || PyDict_Size(self->extra) || PyList_Size(self->released) != 1 || PyObject_Size(self->dropped) ||
@@ -207,12 +209,12 @@ int flush(Core *self)
 
 static PyObject *core_flush(PyObject *op, PyObject *Py_UNUSED(none))
 {
-    if (!is_whole((Core *)op) || flush((Core *)op) < 0)
+    if (!is_initialized((Core *)op) || flush((Core *)op) < 0)
         return NULL;
     Py_RETURN_NONE;
 }
 
-/* Has the pending output written by a time of the monotonic clock, in seconds. */
+/* Ensures that the pending output is written by the time `due`, in seconds on the monotonic clock. */
 static int flush_by(Core *self, double due)
 {
     int deferred = send_later(pipe_of(self), (int64_t)(due * 1e9));
@@ -222,12 +224,12 @@ static int flush_by(Core *self, double due)
 static PyObject *core_flush_within(PyObject *op, PyObject *argument)
 {
     double seconds = PyFloat_AsDouble(argument);
-    if (PyErr_Occurred() || !is_whole((Core *)op) || flush_by((Core *)op, (double)monotonic_ns() * 1e-9 + seconds) < 0)
+    if (PyErr_Occurred() || !is_initialized((Core *)op) || flush_by((Core *)op, (double)monotonic_ns() * 1e-9 + seconds) < 0)
         return NULL;
     Py_RETURN_NONE;
 }
 
-/* Writes what is pending, or leaves it to others in a burst. */
+/* Writes the pending output. During a burst of frames, it defers most writes so that they are batched. */
 static int kick(Core *self)
 {
     double now = (double)monotonic_ns() * 1e-9;
@@ -242,18 +244,19 @@ static int kick(Core *self)
 
 static PyObject *core_kick(PyObject *op, PyObject *Py_UNUSED(none))
 {
-    if (!is_whole((Core *)op) || kick((Core *)op) < 0)
+    if (!is_initialized((Core *)op) || kick((Core *)op) < 0)
         return NULL;
     Py_RETURN_NONE;
 }
 
-/* Lets go of the ref to be of a call that was interrupted: it may have gone out. What was raised stays raised. */
+/* Releases the result of an interrupted call. The caller gets no ref, but the call may already have been sent. It
+ * preserves the pending exception. */
 static void drop(Core *self, PyObject **oid)
 {
     PyObject *type, *value, *traceback;
     PyErr_Fetch(&type, &value, &traceback);
     if (PyDict_Contains(self->values, *oid) != 0 && PyList_Append(self->released, *oid) < 0)
-        PyErr_Clear(); /* without memory for that the node drops the hold when this process ends */
+        PyErr_Clear(); /* out of memory: the node drops the hold when this process exits */
     Py_CLEAR(*oid);
     PyErr_Restore(type, value, traceback);
 }
@@ -262,7 +265,7 @@ static PyObject *core_submit_plain(PyObject *op, PyObject *fields)
 {
     Core *self = (Core *)op;
     unsigned char id[OBJECT_ID] = {0};
-    if (!is_whole(self))
+    if (!is_initialized(self))
         return NULL;
     if (!PyBytes_Check(fields) || PyBytes_Size(fields) > FRAME_MAX / 2) {
         PyErr_SetString(PyExc_ValueError, "the fields of a call are bytes, and fit a frame");
@@ -282,7 +285,8 @@ static PyObject *core_submit_plain(PyObject *op, PyObject *fields)
     return oid;
 }
 
-/* Enters ids that are not in values yet: 1; 0, and nothing is changed, when one is there already or twice among them; -1 when it raises. */
+/* Adds new ids to `values`, and returns 1. If an id is already present or is listed twice, it changes nothing and
+ * returns 0. Returns -1 if it raises. */
 static int enter_all(PyObject *values, PyObject *ids, PyObject *state)
 {
     Py_ssize_t count = PyList_Size(ids), i;
@@ -305,7 +309,7 @@ static PyObject *core_hold_new(PyObject *op, PyObject *args)
 {
     Core *self = (Core *)op;
     PyObject *ids, *state, *frames;
-    if (!is_whole(self) || !PyArg_ParseTuple(args, "O!OO!:_hold_new", &PyList_Type, &ids, &state, &PyList_Type, &frames))
+    if (!is_initialized(self) || !PyArg_ParseTuple(args, "O!OO!:_hold_new", &PyList_Type, &ids, &state, &PyList_Type, &frames))
         return NULL;
     int entered = enter_all(self->values, ids, state);
     for (Py_ssize_t i = 0; entered > 0 && i < PyList_Size(frames); i++)
@@ -316,26 +320,26 @@ static PyObject *core_hold_new(PyObject *op, PyObject *args)
 
 static PyObject *core_drop_released(PyObject *op, PyObject *Py_UNUSED(none))
 {
-    return is_whole((Core *)op) ? drop_released((Core *)op) : NULL;
+    return is_initialized((Core *)op) ? drop_released((Core *)op) : NULL;
 }
 
 static PyMethodDef core_methods[] = {
     {"new_id", core_new_id, METH_NOARGS, PyDoc_STR("Returns a fresh task id of 16 bytes.")},
-    {"submit_plain", core_submit_plain, METH_O, PyDoc_STR("Submits a call that has one result and nothing rare, and returns the id of its object.")},
-    {"flush", core_flush, METH_NOARGS, PyDoc_STR("Writes what is pending, with what was released.")},
-    {"flush_within", core_flush_within, METH_O, PyDoc_STR("Has the pending output written within so many seconds.")},
-    {"_lead_for", core_lead_for, METH_O, PyDoc_STR("Reads until the outcome of a call is here, if nobody else reads.")},
-    {"_lead_for_work", core_lead_for_work, METH_NOARGS, PyDoc_STR("Reads until there is work, if nobody else reads.")},
-    {"_kick", core_kick, METH_NOARGS, PyDoc_STR("Writes what is pending, or leaves it to others in a burst.")},
-    {"_dispatch", core_dispatch, METH_NOARGS, PyDoc_STR("Handles all whole frames that were received. Needs the lock and the lead.")},
-    {"_tell", core_tell, METH_O, PyDoc_STR("Tells each who is parked on a key that one thing came. Needs the lock.")},
-    {"_hold_new", core_hold_new, METH_VARARGS, PyDoc_STR("Enters ids that are all new and appends frames; False when some are not new. Needs the lock.")},
-    {"_drop_released", core_drop_released, METH_NOARGS, PyDoc_STR("Takes what was released out of values and returns it. Needs the lock.")},
+    {"submit_plain", core_submit_plain, METH_O, PyDoc_STR("Submits an ordinary call with one result, and returns the result's object id.")},
+    {"flush", core_flush, METH_NOARGS, PyDoc_STR("Writes the pending output and the pending releases.")},
+    {"flush_within", core_flush_within, METH_O, PyDoc_STR("Ensures that the pending output is written within the given seconds.")},
+    {"_lead_for", core_lead_for, METH_O, PyDoc_STR("Reads until a call's result arrives, unless another thread is reading.")},
+    {"_lead_for_work", core_lead_for_work, METH_NOARGS, PyDoc_STR("Reads until a task arrives, unless another thread is reading.")},
+    {"_kick", core_kick, METH_NOARGS, PyDoc_STR("Writes the pending output, or defers the write during a burst.")},
+    {"_dispatch", core_dispatch, METH_NOARGS, PyDoc_STR("Handles all complete frames. The caller must be the leader and hold the lock.")},
+    {"_tell", core_tell, METH_O, PyDoc_STR("Notifies every waiter that is parked on a key. Needs the lock.")},
+    {"_hold_new", core_hold_new, METH_VARARGS, PyDoc_STR("Adds ids and appends frames, or returns False if an id is not new. Needs the lock.")},
+    {"_drop_released", core_drop_released, METH_NOARGS, PyDoc_STR("Removes the released ids from _values and returns them. Needs the lock.")},
     {NULL, NULL, 0, NULL},
 };
 
 static PyType_Slot core_slots[] = {
-    {Py_tp_doc, (void *)PyDoc_STR("What the inner loops of a session use.")},
+    {Py_tp_doc, (void *)PyDoc_STR("The state of a session that its inner loops use.")},
     {Py_tp_members, core_members},
     {Py_tp_methods, core_methods},
     {Py_tp_traverse, (void *)core_traverse},

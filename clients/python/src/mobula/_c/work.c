@@ -1,4 +1,4 @@
-/* The outcome of a task, from a worker. */
+/* Encodes the frame in which a worker reports the result of a task. */
 #include "fast.h"
 
 PyObject *done_frame(PyObject *Py_UNUSED(module), PyObject *args)
@@ -14,7 +14,7 @@ PyObject *done_frame(PyObject *Py_UNUSED(module), PyObject *args)
         PyErr_SetString(PyExc_ValueError, "no small result");
         return NULL;
     }
-    /* A Done: handle, the Value (its format and metadata), the time. */
+    /* A Done message has the handle, the Value (its format and metadata), and the run time. */
     Py_ssize_t value = 3 + (put_varint(number, (uint64_t)length) - number) + length;
     Py_ssize_t size = 3 + (put_varint(number, handle) - number) + (put_varint(number, (uint64_t)value) - number) + value +
                       (put_varint(number, run_ns) - number);
