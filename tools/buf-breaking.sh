@@ -11,8 +11,8 @@ other=$(mktemp -d)
 trap 'rm -rf "$other"' EXIT
 for ref in "refs/heads/$1" "refs/remotes/origin/$1"; do
   if [[ -n $(git ls-tree --name-only "$ref" proto/ 2>/dev/null) ]]; then
-    git archive "$ref" proto buf.yaml | tar -x -C "$other"
-    tools/buf/node_modules/.bin/buf breaking --against "$other"
+    git archive "$ref" proto | tar -x -C "$other"
+    tools/buf/node_modules/.bin/buf breaking proto --against "$other/proto"
     exit
   fi
 done

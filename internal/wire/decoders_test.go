@@ -18,7 +18,7 @@ type fastDecoder interface {
 	MarshalToVT([]byte) (int, error)
 }
 
-// tools/trim-generated.sh rewrites the generated decoders and encoders. They must still agree with the protobuf library, also on truncated input.
+// The generated decoders and encoders must agree with the protobuf library, also on truncated input.
 func TestGeneratedDecodersAgreeWithReflection(t *testing.T) {
 	t.Parallel()
 	checked := 0

@@ -19,7 +19,7 @@ type fastMessage interface {
 	UnmarshalVT(data []byte) error
 }
 
-// tools/trim-generated.sh rewrites the generated encoders and decoders, so this test compares them with those that use reflection.
+// gRPC marshals by reflection and sessions use the generated code, so each must read the messages of the other.
 func TestGeneratedCodeAgreesWithReflection(t *testing.T) {
 	t.Parallel()
 	compared := 0

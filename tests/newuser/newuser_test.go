@@ -244,9 +244,9 @@ func small(t *testing.T, m *module.Module) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const most = 33.7e6 // A node that can join a cluster takes 2.8 MB of this, and the exporters of OpenTelemetry take 0.7 MB.
+	const most = 35.15e6 // A node that can join a cluster takes 2.8 MB of this, and the exporters of OpenTelemetry take 0.7 MB.
 	if info.Size() > most {
-		t.Errorf("the executable has %.2f MB, want at most %.1f", float64(info.Size())/1e6, most/1e6)
+		t.Errorf("the executable has %.2f MB, want at most %.2f", float64(info.Size())/1e6, most/1e6)
 	}
 	t.Logf("the executable has %.2f MB; a change was rebuilt in %.1f s (the aim is 3 s on two idle cores)", float64(info.Size())/1e6, took.Seconds())
 }

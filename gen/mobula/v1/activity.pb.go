@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: mobula/v1/activity.proto
 
-// What the nodes record about work: progress, failures, waiting tasks, the task stream, and the use of the machines.
+// What the nodes record about work: progress, failures, waiting tasks, the task stream, and the resource usage of the
+// machines.
 
 package mobulav1
 
@@ -23,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Whether an autoscaler works.
+// State says whether the autoscaler is running.
 type AutoscalerStatus_State int32
 
 const (
@@ -33,7 +34,7 @@ const (
 	AutoscalerStatus_STATE_RUNNING AutoscalerStatus_State = 1
 	// It was stopped.
 	AutoscalerStatus_STATE_STOPPED AutoscalerStatus_State = 2
-	// It has not reported for 30 seconds, and has not said that it stops.
+	// It has not reported for 30 seconds, and has not announced that it is stopping.
 	AutoscalerStatus_STATE_SILENT AutoscalerStatus_State = 3
 )
 
@@ -83,7 +84,7 @@ func (AutoscalerStatus_State) EnumDescriptor() ([]byte, []int) {
 // GetProgressRequest asks for the progress of jobs.
 type GetProgressRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whose tasks.
+	// The nodes whose tasks are requested.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only this job, 16 bytes. If it is empty, the answer has all jobs, each with its total and its three largest groups of failures, without
 	// stacks. It then has no functions and no edges.
@@ -214,20 +215,21 @@ type JobProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes.
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The command line of the driver, at most 1,000 bytes; empty where the system does not tell it.
+	// The command line of the driver, at most 1,000 bytes; empty where the system does not report it.
 	Entrypoint string `protobuf:"bytes,2,opt,name=entrypoint,proto3" json:"entrypoint,omitempty"`
 	// When the job began, Unix time in nanoseconds.
 	StartedUnixNs int64 `protobuf:"varint,3,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
 	// The sum of all functions. Its name is empty.
 	Total *FunctionProgress `protobuf:"bytes,4,opt,name=total,proto3" json:"total,omitempty"`
-	// The functions, in the order of their first submission. A node tells 500 functions apart, and counts all further ones as "(other)".
+	// The functions, in the order of their first submission. A node counts 500 functions separately, and counts all
+	// further ones as "(other)".
 	Functions []*FunctionProgress `protobuf:"bytes,5,rep,name=functions,proto3" json:"functions,omitempty"`
 	// Which function's results were arguments of which function, the most frequent first.
 	Edges []*FunctionEdge `protobuf:"bytes,6,rep,name=edges,proto3" json:"edges,omitempty"`
 	// How many arguments are in no edge, because a node keeps at most 2,000 edges of a job.
 	ArgumentsOmitted uint64 `protobuf:"varint,7,opt,name=arguments_omitted,json=argumentsOmitted,proto3" json:"arguments_omitted,omitempty"`
-	// The groups of failed tasks, the largest first. Consequences come after all others: the groups with from_argument, and the tasks that
-	// were cancelled or whose job ended.
+	// The groups of failed tasks, the largest first. Failures that are only consequences come last. These are the groups
+	// with from_argument, and the tasks that were cancelled or whose job ended.
 	Failures []*FailureGroup `protobuf:"bytes,8,rep,name=failures,proto3" json:"failures,omitempty"`
 	// How many failed tasks are in none of these groups. A node keeps at most 50 groups of a job.
 	FailuresOmitted uint64 `protobuf:"varint,9,opt,name=failures_omitted,json=failuresOmitted,proto3" json:"failures_omitted,omitempty"`
@@ -365,9 +367,9 @@ type FunctionProgress struct {
 	RunNs int64 `protobuf:"varint,11,opt,name=run_ns,json=runNs,proto3" json:"run_ns,omitempty"`
 	// The median of those run times in nanoseconds, to within 13 %; 0 if there are none.
 	MedianNs int64 `protobuf:"varint,12,opt,name=median_ns,json=medianNs,proto3" json:"median_ns,omitempty"`
-	// Their 95th percentile, likewise.
+	// The 95th percentile of those run times, with the same unit and precision; 0 if there are none.
 	P95Ns int64 `protobuf:"varint,13,opt,name=p95_ns,json=p95Ns,proto3" json:"p95_ns,omitempty"`
-	// The longest of them, exactly.
+	// The longest run time in nanoseconds. It is exact.
 	MaxNs int64 `protobuf:"varint,14,opt,name=max_ns,json=maxNs,proto3" json:"max_ns,omitempty"`
 	// Their histogram, as counts by bucket. Bucket b begins at (4 + b % 4) << (b / 4) nanoseconds. Only SCOPE_SHARE sets it.
 	RunHistogram map[uint32]uint64 `protobuf:"bytes,15,rep,name=run_histogram,json=runHistogram,proto3" json:"run_histogram,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
@@ -544,7 +546,7 @@ type FunctionEdge struct {
 	Producer string `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
 	// The function whose tasks had them as arguments.
 	Consumer string `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
-	// How many arguments.
+	// The number of arguments.
 	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// The sum of their sizes.
 	SizeBytes     uint64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
@@ -621,7 +623,7 @@ type FailureGroup struct {
 	Location string `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
 	// Whether the tasks did not run, because an argument had failed.
 	FromArgument bool `protobuf:"varint,4,opt,name=from_argument,json=fromArgument,proto3" json:"from_argument,omitempty"`
-	// How many tasks.
+	// The number of tasks.
 	Count uint64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
 	// When the first of them failed, Unix time in nanoseconds.
 	FirstUnixNs int64 `protobuf:"varint,6,opt,name=first_unix_ns,json=firstUnixNs,proto3" json:"first_unix_ns,omitempty"`
@@ -737,14 +739,14 @@ func (x *FailureGroup) GetOtherMessages() []string {
 	return nil
 }
 
-// GetWaitingRequest asks what waits.
+// GetWaitingRequest asks for the work that is waiting.
 type GetWaitingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whose tasks.
+	// The nodes whose tasks are requested.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only this job, 16 bytes; empty for all.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Whether only the autoscaler's report is wanted. No other node is asked for it.
+	// Whether to return only the autoscaler's report. The node then asks no other node.
 	AutoscalerOnly bool `protobuf:"varint,3,opt,name=autoscaler_only,json=autoscalerOnly,proto3" json:"autoscaler_only,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -801,7 +803,7 @@ func (x *GetWaitingRequest) GetAutoscalerOnly() bool {
 	return false
 }
 
-// GetWaitingResponse says what waits, and why.
+// GetWaitingResponse lists the work that is waiting, and the reasons.
 type GetWaitingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The groups, those that no node can run first and then the oldest; at most 1,000.
@@ -810,7 +812,7 @@ type GetWaitingResponse struct {
 	TasksOmitted uint64 `protobuf:"varint,2,opt,name=tasks_omitted,json=tasksOmitted,proto3" json:"tasks_omitted,omitempty"`
 	// The queued tasks, actors and placement groups by the resources that they need, in the same order. Work in a placement group is left out.
 	Demands []*Demand `protobuf:"bytes,3,rep,name=demands,proto3" json:"demands,omitempty"`
-	// The deadlocks that the nodes have detected and that still last; at most 20 of each node.
+	// The deadlocks that the nodes have detected and that still exist; at most 20 of each node.
 	Deadlocks []*Deadlock `protobuf:"bytes,4,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`
 	// The time of the answer, Unix time in nanoseconds.
 	UnixNs int64 `protobuf:"varint,5,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
@@ -913,15 +915,16 @@ type WaitingGroup struct {
 	Kind TemplateKind `protobuf:"varint,3,opt,name=kind,proto3,enum=mobula.v1.TemplateKind" json:"kind,omitempty"`
 	// Why they wait.
 	Reason WaitReason `protobuf:"varint,4,opt,name=reason,proto3,enum=mobula.v1.WaitReason" json:"reason,omitempty"`
-	// The reason in words, with its amounts, such as "short of GPU: needs 1, 0 of 0 free".
+	// The reason as readable text, with its amounts, such as "short of GPU: needs 1, 0 of 0 free".
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	// How many tasks.
+	// The number of tasks.
 	Count uint64 `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
-	// When the task below was submitted, Unix time in nanoseconds; 0 if that is not known.
+	// When the task in task_id was submitted, Unix time in nanoseconds; 0 if that is not known.
 	SinceUnixNs int64 `protobuf:"varint,7,opt,name=since_unix_ns,json=sinceUnixNs,proto3" json:"since_unix_ns,omitempty"`
-	// One of the tasks, 16 bytes, for GetTask and Explain. It is usually the oldest. It is empty for placement groups, and rarely for others.
+	// One of the tasks, 16 bytes, for GetTask and Explain. It is usually the oldest. It is empty for placement groups,
+	// and in rare cases for tasks.
 	TaskId []byte `protobuf:"bytes,8,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// What each task needs, name to units; memory in bytes.
+	// The resources that each task needs, as units by resource name. Memory is in bytes.
 	Resources map[string]int64 `protobuf:"bytes,9,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The node on which that task waits, 16 bytes.
 	NodeId        []byte `protobuf:"bytes,10,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1032,15 +1035,15 @@ func (x *WaitingGroup) GetNodeId() []byte {
 // Demand is the queued work that needs the same resources.
 type Demand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What each task, actor or placement group needs, name to units; memory in bytes.
+	// The resources that each task, actor or placement group needs, as units by resource name. Memory is in bytes.
 	Resources map[string]int64 `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// How many wait.
+	// The number of waiting tasks, actors or placement groups.
 	Count uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// When the oldest of them was submitted, Unix time in nanoseconds.
 	SinceUnixNs int64 `protobuf:"varint,3,opt,name=since_unix_ns,json=sinceUnixNs,proto3" json:"since_unix_ns,omitempty"`
 	// Whether no live node could run them, even if it were idle.
 	Infeasible bool `protobuf:"varint,4,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
-	// The condition on the node that is not met, in words, such as a label; empty if there is none.
+	// The condition on the node that is not met, as readable text, such as a label; empty if there is none.
 	Constraint string `protobuf:"bytes,5,opt,name=constraint,proto3" json:"constraint,omitempty"`
 	// The conditions on the labels of a node, as in Options.
 	LabelSelector map[string]string `protobuf:"bytes,6,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1169,9 +1172,9 @@ type AutoscalerStatus struct {
 	UpdatedUnixNs int64 `protobuf:"varint,4,opt,name=updated_unix_ns,json=updatedUnixNs,proto3" json:"updated_unix_ns,omitempty"`
 	// Its node groups.
 	Groups []*NodeGroupStatus `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
-	// What it does about the waiting work and the requested resources; at most 50, those that it cannot meet first.
+	// Its plans for the waiting work and the requested resources; at most 50. Demands that it cannot meet come first.
 	Demands []*DemandOutlook `protobuf:"bytes,6,rep,name=demands,proto3" json:"demands,omitempty"`
-	// What keeps it from working as configured, in words; at most 20.
+	// The problems that keep it from working as configured, as readable text; at most 20.
 	Problems []string `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
 	// Its latest actions, newest first; at most 20.
 	Actions       []*AutoscalerAction `protobuf:"bytes,8,rep,name=actions,proto3" json:"actions,omitempty"`
@@ -1270,11 +1273,11 @@ type NodeGroupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The group's name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The least number of nodes.
+	// The minimum number of nodes.
 	Min uint32 `protobuf:"varint,2,opt,name=min,proto3" json:"min,omitempty"`
-	// The greatest number of nodes.
+	// The maximum number of nodes.
 	Max uint32 `protobuf:"varint,3,opt,name=max,proto3" json:"max,omitempty"`
-	// The nodes that take work.
+	// The nodes that accept work.
 	Running uint32 `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
 	// The running nodes that are idle.
 	Idle uint32 `protobuf:"varint,5,opt,name=idle,proto3" json:"idle,omitempty"`
@@ -1282,7 +1285,7 @@ type NodeGroupStatus struct {
 	Starting uint32 `protobuf:"varint,6,opt,name=starting,proto3" json:"starting,omitempty"`
 	// The nodes that are being drained or terminated.
 	Leaving uint32 `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
-	// What each node has, in words.
+	// The resources of each node, as readable text.
 	Resources     string `protobuf:"bytes,8,opt,name=resources,proto3" json:"resources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1377,9 +1380,9 @@ func (x *NodeGroupStatus) GetResources() string {
 // DemandOutlook says what an autoscaler does about one Demand.
 type DemandOutlook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The demand in words, such as "3 x {CPU 1, GPU 1}".
+	// The demand as readable text, such as "3 x {CPU 1, GPU 1}".
 	Demand string `protobuf:"bytes,1,opt,name=demand,proto3" json:"demand,omitempty"`
-	// What will happen to it, in words.
+	// What will happen to it, as readable text.
 	Outlook string `protobuf:"bytes,2,opt,name=outlook,proto3" json:"outlook,omitempty"`
 	// Whether a user must act: no group can meet the demand, or the groups that can are at their maximum.
 	Blocked bool `protobuf:"varint,3,opt,name=blocked,proto3" json:"blocked,omitempty"`
@@ -1468,9 +1471,9 @@ func (x *DemandOutlook) GetRequested() bool {
 // AutoscalerAction is something that an autoscaler has done.
 type AutoscalerAction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// When, Unix time in nanoseconds.
+	// When it happened, Unix time in nanoseconds.
 	UnixNs int64 `protobuf:"varint,1,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
-	// What and why, in words.
+	// The action and its reason, as readable text.
 	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1740,12 +1743,12 @@ func (x *WaitingTask) GetStep() *ExplanationStep {
 	return nil
 }
 
-// WaitCondition is met when enough of some tasks have finished.
+// WaitCondition is met when `count` of its tasks have finished.
 type WaitCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tasks, 16 bytes each.
 	TaskIds [][]byte `protobuf:"bytes,1,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
-	// How many of them are enough.
+	// The number of these tasks that must finish.
 	Count         uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1798,15 +1801,16 @@ func (x *WaitCondition) GetCount() uint32 {
 // GetTaskStreamRequest asks for the task stream of a job.
 type GetTaskStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whose workers.
+	// The nodes whose workers are requested.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// The job, 16 bytes. It is required.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The beginning of the window, Unix time in nanoseconds; 0 is the job's first task.
+	// The beginning of the window, Unix time in nanoseconds; 0 means the job's first task.
 	FromUnixNs int64 `protobuf:"varint,3,opt,name=from_unix_ns,json=fromUnixNs,proto3" json:"from_unix_ns,omitempty"`
-	// The end of the window; 0 is now, or the job's last task if none runs.
+	// The end of the window; 0 means now, or the job's last task if none runs.
 	ToUnixNs int64 `protobuf:"varint,4,opt,name=to_unix_ns,json=toUnixNs,proto3" json:"to_unix_ns,omitempty"`
-	// The width of the picture, at most 4,000; 0 is 1,000. Neighbours that fit into two pixels are folded into one span.
+	// The width of the picture, at most 4,000; 0 means 1,000. Adjacent attempts that fit into two pixels are merged into
+	// one span.
 	Pixels        uint32 `protobuf:"varint,5,opt,name=pixels,proto3" json:"pixels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1877,10 +1881,11 @@ func (x *GetTaskStreamRequest) GetPixels() uint32 {
 	return 0
 }
 
-// GetTaskStreamResponse has the task stream. It has at most 10,000 spans: if necessary, it is folded more than was asked for.
+// GetTaskStreamResponse has the task stream. It has at most 10,000 spans. If necessary, more attempts are merged than
+// `pixels` requires.
 type GetTaskStreamResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The lanes, by node and by the start of their worker; at most 512.
+	// The lanes, sorted by node and by the start of their worker; at most 512.
 	Lanes []*TaskLane `protobuf:"bytes,1,rep,name=lanes,proto3" json:"lanes,omitempty"`
 	// The beginning of the window, Unix time in nanoseconds.
 	FromUnixNs int64 `protobuf:"varint,2,opt,name=from_unix_ns,json=fromUnixNs,proto3" json:"from_unix_ns,omitempty"`
@@ -1966,11 +1971,11 @@ type TaskLane struct {
 	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The worker, 16 bytes.
 	WorkerId []byte `protobuf:"bytes,2,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// The worker's process.
+	// The worker's process id.
 	Pid int32 `protobuf:"varint,3,opt,name=pid,proto3" json:"pid,omitempty"`
 	// The number of the lane within the worker, from 0.
 	Lane uint32 `protobuf:"varint,4,opt,name=lane,proto3" json:"lane,omitempty"`
-	// The spans, by their beginning.
+	// The spans, sorted by their start time.
 	Spans         []*TaskSpan `protobuf:"bytes,5,rep,name=spans,proto3" json:"spans,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2041,22 +2046,22 @@ func (x *TaskLane) GetSpans() []*TaskSpan {
 	return nil
 }
 
-// TaskSpan is one attempt of a task, or several attempts that are folded into one span.
+// TaskSpan is one attempt of a task, or several attempts that are merged into one span.
 type TaskSpan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// When it began, Unix time in nanoseconds on the clock of its node.
 	BegunUnixNs int64 `protobuf:"varint,1,opt,name=begun_unix_ns,json=begunUnixNs,proto3" json:"begun_unix_ns,omitempty"`
 	// How long it lasted, in nanoseconds.
 	LengthNs int64 `protobuf:"varint,2,opt,name=length_ns,json=lengthNs,proto3" json:"length_ns,omitempty"`
-	// How much of that time tasks ran. It is less than length_ns if there were pauses between folded attempts.
+	// How much of that time tasks ran. It is less than length_ns if there were pauses between merged attempts.
 	BusyNs int64 `protobuf:"varint,3,opt,name=busy_ns,json=busyNs,proto3" json:"busy_ns,omitempty"`
-	// How many attempts.
+	// The number of attempts.
 	Count uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// How many of them failed.
 	Failed uint32 `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`
-	// The function of the task below.
+	// The function of the task in task_id.
 	Function string `protobuf:"bytes,6,opt,name=function,proto3" json:"function,omitempty"`
-	// The task, 16 bytes. Of folded attempts it is one that failed, and otherwise the slowest.
+	// The task, 16 bytes. For merged attempts, it is a task that failed, or the slowest task if none failed.
 	TaskId []byte `protobuf:"bytes,7,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// Whether the attempt still runs.
 	Running       bool `protobuf:"varint,8,opt,name=running,proto3" json:"running,omitempty"`
@@ -2153,7 +2158,7 @@ func (x *TaskSpan) GetRunning() bool {
 // GetTaskRequest asks about one task.
 type GetTaskRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where to look.
+	// The nodes to search.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// The task, 16 bytes.
 	TaskId        []byte `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -2330,7 +2335,7 @@ type TaskAttempt struct {
 	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The worker, 16 bytes; empty if the node was lost.
 	WorkerId []byte `protobuf:"bytes,2,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// The worker's process; 0 if the node was lost.
+	// The worker's process id; 0 if the node was lost.
 	Pid int32 `protobuf:"varint,3,opt,name=pid,proto3" json:"pid,omitempty"`
 	// When it began, Unix time in nanoseconds; 0 if that is not known.
 	BegunUnixNs int64 `protobuf:"varint,4,opt,name=begun_unix_ns,json=begunUnixNs,proto3" json:"begun_unix_ns,omitempty"`
@@ -2496,10 +2501,10 @@ func (x *TaskArgument) GetPending() bool {
 	return false
 }
 
-// GetUsageRequest asks for the use of nodes.
+// GetUsageRequest asks for the resource usage of nodes.
 type GetUsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which nodes.
+	// The nodes whose usage is requested.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// If it is set, the samples are a minute apart and cover a day. Otherwise they are a second apart and cover ten minutes.
 	ByMinute bool `protobuf:"varint,2,opt,name=by_minute,json=byMinute,proto3" json:"by_minute,omitempty"`
@@ -2569,7 +2574,7 @@ func (x *GetUsageRequest) GetWorkers() bool {
 	return false
 }
 
-// GetUsageResponse has the use of nodes.
+// GetUsageResponse has the resource usage of nodes.
 type GetUsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The nodes, by id.
@@ -2624,8 +2629,8 @@ func (x *GetUsageResponse) GetCoverage() *Coverage {
 	return nil
 }
 
-// NodeUsage is the use of one node over time. All series have the length of unix_s, and their last element is the newest.
-// Measured values are 0 where the system does not tell them.
+// NodeUsage is the resource usage of one node over time. All series have the length of unix_s, and their last element
+// is the newest. Measured values are 0 where the system does not report them.
 type NodeUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node, 16 bytes.
@@ -2658,11 +2663,12 @@ type NodeUsage struct {
 	Workers []*WorkerUsage `protobuf:"bytes,14,rep,name=workers,proto3" json:"workers,omitempty"`
 	// The CPUs that it offers. Older nodes do not set it.
 	CpusOffered *float64 `protobuf:"fixed64,15,opt,name=cpus_offered,json=cpusOffered,proto3,oneof" json:"cpus_offered,omitempty"`
-	// The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then say nothing.
+	// The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then have no
+	// meaning.
 	GpuMemoryCapacityBytes float64 `protobuf:"fixed64,16,opt,name=gpu_memory_capacity_bytes,json=gpuMemoryCapacityBytes,proto3" json:"gpu_memory_capacity_bytes,omitempty"`
 	// The sum of the utilizations of its GPUs, where 1 is one busy GPU. It is measured every five seconds. Older nodes leave it empty.
 	GpusUsed []float64 `protobuf:"fixed64,17,rep,packed,name=gpus_used,json=gpusUsed,proto3" json:"gpus_used,omitempty"`
-	// The memory in use on its GPUs, likewise.
+	// The memory in use on its GPUs. It is measured every five seconds. Older nodes leave it empty.
 	GpuMemoryBytes []float64 `protobuf:"fixed64,18,rep,packed,name=gpu_memory_bytes,json=gpuMemoryBytes,proto3" json:"gpu_memory_bytes,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2824,12 +2830,12 @@ func (x *NodeUsage) GetGpuMemoryBytes() []float64 {
 	return nil
 }
 
-// WorkerUsage is the present use of one worker process.
+// WorkerUsage is the current resource usage of one worker process.
 type WorkerUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The worker, 16 bytes.
 	WorkerId []byte `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// Its process.
+	// Its process id.
 	Pid int32 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
 	// The CPUs that it has kept busy since it was last measured, or since it started.
 	CpusUsed float64 `protobuf:"fixed64,3,opt,name=cpus_used,json=cpusUsed,proto3" json:"cpus_used,omitempty"`

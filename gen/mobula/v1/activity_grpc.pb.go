@@ -4,7 +4,8 @@
 // - protoc             (unknown)
 // source: mobula/v1/activity.proto
 
-// What the nodes record about work: progress, failures, waiting tasks, the task stream, and the use of the machines.
+// What the nodes record about work: progress, failures, waiting tasks, the task stream, and the resource usage of the
+// machines.
 
 package mobulav1
 
@@ -33,8 +34,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ActivityService sums up the work of a node or of its cluster. No call changes anything, and no call costs more when more tasks have
-// finished. With SCOPE_CLUSTER, a node that does not answer or that is too old for this service is named in the answer's coverage.
+// ActivityService summarizes the work of a node or of its cluster. No call changes anything, and no call costs more
+// when more tasks have finished. With SCOPE_CLUSTER, a node that does not answer or that is too old for this service is
+// named in the answer's coverage.
 //
 // Each node keeps its records in memory: those of its running jobs, and those of the last 100 jobs that have finished. The records of a node
 // are lost when the node stops. Calls fail with the same codes as those of NodeService.
@@ -43,13 +45,14 @@ type ActivityServiceClient interface {
 	GetProgress(ctx context.Context, in *GetProgressRequest, opts ...grpc.CallOption) (*GetProgressResponse, error)
 	// GetWaiting groups the tasks that cannot run yet by their reason, and lists the demand for resources and the deadlocks.
 	GetWaiting(ctx context.Context, in *GetWaitingRequest, opts ...grpc.CallOption) (*GetWaitingResponse, error)
-	// GetTaskStream returns when tasks ran in which lane of which worker.
+	// GetTaskStream returns the times at which tasks ran, for each lane of each worker.
 	GetTaskStream(ctx context.Context, in *GetTaskStreamRequest, opts ...grpc.CallOption) (*GetTaskStreamResponse, error)
-	// GetTask describes one task. It is NOT_FOUND when no node in the scope remembers the task.
+	// GetTask describes one task. It fails with NOT_FOUND if no node in the scope remembers the task.
 	GetTask(ctx context.Context, in *GetTaskRequest, opts ...grpc.CallOption) (*GetTaskResponse, error)
-	// GetUsage returns the use of each node over time, and the present use of its workers.
+	// GetUsage returns the resource usage of each node over time, and the current usage of its workers.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
-	// GetWaitGraph says which tasks some tasks of this node wait for. Nodes call it to detect deadlocks that span several nodes.
+	// GetWaitGraph returns the tasks for which the given tasks of this node wait. Nodes call it to detect deadlocks that
+	// span several nodes.
 	GetWaitGraph(ctx context.Context, in *GetWaitGraphRequest, opts ...grpc.CallOption) (*GetWaitGraphResponse, error)
 }
 
@@ -125,8 +128,9 @@ func (c *activityServiceClient) GetWaitGraph(ctx context.Context, in *GetWaitGra
 // All implementations must embed UnimplementedActivityServiceServer
 // for forward compatibility.
 //
-// ActivityService sums up the work of a node or of its cluster. No call changes anything, and no call costs more when more tasks have
-// finished. With SCOPE_CLUSTER, a node that does not answer or that is too old for this service is named in the answer's coverage.
+// ActivityService summarizes the work of a node or of its cluster. No call changes anything, and no call costs more
+// when more tasks have finished. With SCOPE_CLUSTER, a node that does not answer or that is too old for this service is
+// named in the answer's coverage.
 //
 // Each node keeps its records in memory: those of its running jobs, and those of the last 100 jobs that have finished. The records of a node
 // are lost when the node stops. Calls fail with the same codes as those of NodeService.
@@ -135,13 +139,14 @@ type ActivityServiceServer interface {
 	GetProgress(context.Context, *GetProgressRequest) (*GetProgressResponse, error)
 	// GetWaiting groups the tasks that cannot run yet by their reason, and lists the demand for resources and the deadlocks.
 	GetWaiting(context.Context, *GetWaitingRequest) (*GetWaitingResponse, error)
-	// GetTaskStream returns when tasks ran in which lane of which worker.
+	// GetTaskStream returns the times at which tasks ran, for each lane of each worker.
 	GetTaskStream(context.Context, *GetTaskStreamRequest) (*GetTaskStreamResponse, error)
-	// GetTask describes one task. It is NOT_FOUND when no node in the scope remembers the task.
+	// GetTask describes one task. It fails with NOT_FOUND if no node in the scope remembers the task.
 	GetTask(context.Context, *GetTaskRequest) (*GetTaskResponse, error)
-	// GetUsage returns the use of each node over time, and the present use of its workers.
+	// GetUsage returns the resource usage of each node over time, and the current usage of its workers.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
-	// GetWaitGraph says which tasks some tasks of this node wait for. Nodes call it to detect deadlocks that span several nodes.
+	// GetWaitGraph returns the tasks for which the given tasks of this node wait. Nodes call it to detect deadlocks that
+	// span several nodes.
 	GetWaitGraph(context.Context, *GetWaitGraphRequest) (*GetWaitGraphResponse, error)
 	mustEmbedUnimplementedActivityServiceServer()
 }

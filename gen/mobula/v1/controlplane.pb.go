@@ -106,7 +106,7 @@ const (
 	CauseKind_CAUSE_KIND_UNSPECIFIED CauseKind = 0
 	// It exited normally.
 	CauseKind_CAUSE_KIND_EXITED CauseKind = 1
-	// The program said that it failed.
+	// The program reported a failure.
 	CauseKind_CAUSE_KIND_FAILED CauseKind = 2
 	// It was stopped or killed.
 	CauseKind_CAUSE_KIND_KILLED CauseKind = 3
@@ -189,9 +189,9 @@ type NodeStatus int32
 const (
 	// Not set.
 	NodeStatus_NODE_STATUS_UNSPECIFIED NodeStatus = 0
-	// It takes work.
+	// It accepts work.
 	NodeStatus_NODE_STATUS_ALIVE NodeStatus = 1
-	// It takes no new work.
+	// It accepts no new work.
 	NodeStatus_NODE_STATUS_DRAINING NodeStatus = 2
 	// It is permanently gone.
 	NodeStatus_NODE_STATUS_DEAD NodeStatus = 3
@@ -372,7 +372,7 @@ const (
 	ServerStatus_SERVER_STATUS_JOINING ServerStatus = 1
 	// It votes in all shards.
 	ServerStatus_SERVER_STATUS_VOTING ServerStatus = 2
-	// It is being taken out of the shards.
+	// It is being removed from the shards.
 	ServerStatus_SERVER_STATUS_LEAVING ServerStatus = 3
 )
 
@@ -425,11 +425,11 @@ type ResultCode int32
 const (
 	// Not set.
 	ResultCode_RESULT_CODE_UNSPECIFIED ResultCode = 0
-	// Done.
+	// The command has succeeded.
 	ResultCode_RESULT_CODE_OK ResultCode = 1
 	// The command is malformed or breaks a limit on sizes.
 	ResultCode_RESULT_CODE_INVALID_ARGUMENT ResultCode = 2
-	// What it names does not exist.
+	// A record that the command names does not exist.
 	ResultCode_RESULT_CODE_NOT_FOUND ResultCode = 3
 	// The record that it creates already exists.
 	ResultCode_RESULT_CODE_ALREADY_EXISTS ResultCode = 4
@@ -441,7 +441,7 @@ const (
 	ResultCode_RESULT_CODE_ENDED ResultCode = 7
 	// A limit of the state is reached.
 	ResultCode_RESULT_CODE_LIMIT_EXCEEDED ResultCode = 8
-	// This shard does not own a slot that the command, or one before it in its batch, touches. Clients never see it.
+	// This shard does not own a slot that the command, or an earlier command of its batch, touches. Clients never see it.
 	ResultCode_RESULT_CODE_WRONG_SHARD ResultCode = 9
 	// The request id is too old: the command may have been applied, and its result is no longer known.
 	ResultCode_RESULT_CODE_FORGOTTEN ResultCode = 10
@@ -610,11 +610,11 @@ func (EventType) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{8}
 }
 
-// What must hold for the write to happen.
+// Condition is the precondition of a write.
 type PutKey_Condition int32
 
 const (
-	// Nothing.
+	// The write is unconditional.
 	PutKey_CONDITION_UNSPECIFIED PutKey_Condition = 0
 	// The key does not exist.
 	PutKey_CONDITION_ABSENT PutKey_Condition = 1
@@ -663,7 +663,7 @@ func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28, 0}
 }
 
-// RecordKey names a record, or the records that begin with it.
+// RecordKey is the key of a record, or a prefix of keys.
 type RecordKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The table.
@@ -890,7 +890,7 @@ type Record_Key struct {
 }
 
 type Record_Lineage struct {
-	// How a task is run again.
+	// The lineage from which a task can be run again.
 	Lineage *LineageRecord `protobuf:"bytes,7,opt,name=lineage,proto3,oneof"`
 }
 
@@ -968,7 +968,7 @@ type Cause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What happened.
 	Kind CauseKind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.CauseKind" json:"kind,omitempty"`
-	// One sentence for a person; at most 4 KiB.
+	// One human-readable sentence; at most 4 KiB.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The epoch of the node that died, when that is the cause.
 	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
@@ -1045,7 +1045,7 @@ type Quantity struct {
 	Units int64 `protobuf:"varint,2,opt,name=units,proto3" json:"units,omitempty"`
 	// Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
 	Fractions []int64 `protobuf:"varint,3,rep,packed,name=fractions,proto3" json:"fractions,omitempty"`
-	// In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+	// In a heartbeat: the amount of the resource that the running tasks of each job hold, for at most 16 jobs.
 	Tasks         []*TaskUsage `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1235,27 +1235,27 @@ type NodeRecord struct {
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
 	// Its state.
 	Status NodeStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.NodeStatus" json:"status,omitempty"`
-	// Address by which others reach it; at most 256 bytes.
+	// Address at which others reach it; at most 256 bytes.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Name of its machine, for people; at most 256 bytes.
+	// Name of its machine, for display; at most 256 bytes.
 	Hostname string `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	// Build of its binary, for people; at most 256 bytes.
+	// Build of its binary, for display; at most 256 bytes.
 	Build string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
-	// Its node manager's process.
+	// Its node manager's process id.
 	Pid int32 `protobuf:"varint,6,opt,name=pid,proto3" json:"pid,omitempty"`
-	// What it has, by name, each name once; at most 64.
+	// Its total resources, sorted by name; at most 64. Each name occurs once.
 	Resources []*Quantity `protobuf:"bytes,7,rep,name=resources,proto3" json:"resources,omitempty"`
-	// Its labels, by name, each name once; at most 64 of 256 bytes.
+	// Its labels, sorted by name; at most 64, each of at most 256 bytes. Each name occurs once.
 	Labels []*NodeLabel `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty"`
 	// When this epoch registered, Unix time in nanoseconds.
 	RegisteredUnixNs int64 `protobuf:"varint,9,opt,name=registered_unix_ns,json=registeredUnixNs,proto3" json:"registered_unix_ns,omitempty"`
-	// When it died; 0 while it lives.
+	// When it died; 0 while it is alive.
 	EndedUnixNs int64 `protobuf:"varint,10,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
-	// The revision at which it died; 0 while it lives.
+	// The revision at which it died; 0 while it is alive.
 	EndedRevision uint64 `protobuf:"varint,11,opt,name=ended_revision,json=endedRevision,proto3" json:"ended_revision,omitempty"`
 	// Why it died.
 	Cause *Cause `protobuf:"bytes,12,opt,name=cause,proto3" json:"cause,omitempty"`
-	// Why it is drained, for people.
+	// Why it is drained, for display.
 	DrainReason   string `protobuf:"bytes,13,opt,name=drain_reason,json=drainReason,proto3" json:"drain_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1391,11 +1391,11 @@ type JobRecord struct {
 	Status JobStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.JobStatus" json:"status,omitempty"`
 	// Namespace of its names and keys; at most 256 bytes.
 	Namespace string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Name of the program, for people; at most 256 bytes.
+	// Name of the program, for display; at most 256 bytes.
 	Program string `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
 	// Language of the driver.
 	Language Language `protobuf:"varint,5,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
-	// The driver's process.
+	// The driver's process id.
 	Pid int32 `protobuf:"varint,6,opt,name=pid,proto3" json:"pid,omitempty"`
 	// The driver's node.
 	Node *NodeRef `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
@@ -1545,15 +1545,15 @@ type ActorRecord struct {
 	Node *NodeRef `protobuf:"bytes,11,opt,name=node,proto3" json:"node,omitempty"`
 	// The worker process of this incarnation, 16 bytes; empty until it is alive.
 	WorkerId []byte `protobuf:"bytes,12,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// That process's number on its node.
+	// The process id of that worker on its node.
 	Pid int32 `protobuf:"varint,13,opt,name=pid,proto3" json:"pid,omitempty"`
-	// The spec from which it is restarted; opaque here; at most 64 KiB.
+	// The spec from which it is restarted; at most 64 KiB. The control plane does not read it.
 	Spec []byte `protobuf:"bytes,14,opt,name=spec,proto3" json:"spec,omitempty"`
 	// When it was created, Unix time in nanoseconds.
 	CreatedUnixNs int64 `protobuf:"varint,15,opt,name=created_unix_ns,json=createdUnixNs,proto3" json:"created_unix_ns,omitempty"`
-	// When it died; 0 while it lives.
+	// When it died; 0 while it is alive.
 	EndedUnixNs int64 `protobuf:"varint,16,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
-	// The revision at which it died; 0 while it lives.
+	// The revision at which it died; 0 while it is alive.
 	EndedRevision uint64 `protobuf:"varint,17,opt,name=ended_revision,json=endedRevision,proto3" json:"ended_revision,omitempty"`
 	// Why its last incarnation ended.
 	Cause *Cause `protobuf:"bytes,18,opt,name=cause,proto3" json:"cause,omitempty"`
@@ -1819,11 +1819,12 @@ type FunctionRecord struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Fingerprint of the canonical signature.
 	Fingerprint uint64 `protobuf:"varint,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// Language that serves it.
+	// The language of the workers that run it.
 	Language Language `protobuf:"varint,4,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
 	// As in FunctionInfo; at most 4 KiB.
 	Signature string `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
-	// An encoded mobula.schema.v1.Schema, at most 1 MiB. With it the record stands for a whole module, and its name is a digest of these bytes.
+	// An encoded mobula.schema.v1.Schema, at most 1 MiB. If it is set, the record describes a whole module, and its name
+	// is a digest of these bytes.
 	Schema        []byte `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1910,7 +1911,7 @@ type KeyRecord struct {
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// Value; at most 1 MiB.
 	Value []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// Revision of the write. It grows even when the key was deleted in between, so that comparing it is safe.
+	// The revision of the write. It increases even if the key is deleted and written again, so it is safe to compare.
 	Version       uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1977,13 +1978,13 @@ func (x *KeyRecord) GetVersion() uint64 {
 // Will is a lineage record: it says how to reconstruct an object if its owner node is lost. It has a value, a submission or a template.
 type Will struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The encoded Value of a short object.
+	// The encoded Value of a small object.
 	Value []byte `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	// The encoded Submit of the task that produces the object, or of the actor whose handle it is.
 	Submit []byte `protobuf:"bytes,2,opt,name=submit,proto3" json:"submit,omitempty"`
 	// An encoded Template, which many submissions share.
 	Template []byte `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
-	// The objects that it refers to, 20 bytes each. The first of a submission stands for its template.
+	// The objects that it refers to, 20 bytes each. For a submission, the first id identifies its template.
 	Needs         []byte `protobuf:"bytes,4,opt,name=needs,proto3" json:"needs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2057,9 +2058,10 @@ type DetachedActor struct {
 	Template []byte `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`
 	// Its encoded Submit.
 	Submit []byte `protobuf:"bytes,3,opt,name=submit,proto3" json:"submit,omitempty"`
-	// An encoded Put for each object that these refer to.
+	// An encoded Put for each object that the fields above refer to.
 	Puts [][]byte `protobuf:"bytes,4,rep,name=puts,proto3" json:"puts,omitempty"`
-	// The objects that these refer to and that have no Put, 20 bytes each. They are handles of other actors, or they are lost with the owner.
+	// The objects that the fields above refer to and that have no Put, 20 bytes each. They are handles of other actors,
+	// or they are lost with the owner.
 	Borrowed      []byte `protobuf:"bytes,5,opt,name=borrowed,proto3" json:"borrowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2221,7 +2223,7 @@ type LineageRecord struct {
 	TaskId []byte `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The job, 16 bytes; its lineage is deleted soon after it finishes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The piece; opaque here; at most 4 KiB.
+	// The piece; at most 4 KiB. The control plane does not read it.
 	Spec          []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2281,9 +2283,10 @@ func (x *LineageRecord) GetSpec() []byte {
 // Command is one change, numbered by its client.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the command at its client, from 1, never used for another command. With the client's id it is the request id.
+	// The client's sequence number for the command, from 1. It is never reused. Together with the client's id, it forms
+	// the request id.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// What to do. A state machine that does not know it halts, because skipping it would make the replicas diverge.
+	// The operation. A state machine halts at an unknown operation, because skipping it would make the replicas diverge.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -2556,7 +2559,7 @@ type Command_RegisterNode struct {
 }
 
 type Command_DrainNode struct {
-	// A node takes no new work.
+	// A node stops accepting new work.
 	DrainNode *DrainNode `protobuf:"bytes,3,opt,name=drain_node,json=drainNode,proto3,oneof"`
 }
 
@@ -2576,7 +2579,7 @@ type Command_FinishJob struct {
 }
 
 type Command_CreateActor struct {
-	// An actor, and its name if it has one.
+	// Records an actor, and its name if it has one.
 	CreateActor *CreateActor `protobuf:"bytes,7,opt,name=create_actor,json=createActor,proto3,oneof"`
 }
 
@@ -2596,7 +2599,7 @@ type Command_EndActor struct {
 }
 
 type Command_PutFunctions struct {
-	// Functions that a job serves.
+	// Records the functions that a job serves.
 	PutFunctions *PutFunctions `protobuf:"bytes,11,opt,name=put_functions,json=putFunctions,proto3,oneof"`
 }
 
@@ -2611,42 +2614,42 @@ type Command_DeleteKey struct {
 }
 
 type Command_PutLineage struct {
-	// Lineage of tasks.
+	// Records the lineage of tasks.
 	PutLineage *PutLineage `protobuf:"bytes,14,opt,name=put_lineage,json=putLineage,proto3,oneof"`
 }
 
 type Command_DeleteLineage struct {
-	// Lineage that nobody needs any more.
+	// Deletes lineage that is no longer needed.
 	DeleteLineage *DeleteLineage `protobuf:"bytes,15,opt,name=delete_lineage,json=deleteLineage,proto3,oneof"`
 }
 
 type Command_AckEffects struct {
-	// Effects that a node has carried out.
+	// Acknowledges the effects that a node has carried out.
 	AckEffects *AckEffects `protobuf:"bytes,16,opt,name=ack_effects,json=ackEffects,proto3,oneof"`
 }
 
 type Command_SetLimits struct {
-	// Limits of the state itself; sent by the control plane only.
+	// Sets the limits of the state. Only the control plane sends it.
 	SetLimits *SetLimits `protobuf:"bytes,17,opt,name=set_limits,json=setLimits,proto3,oneof"`
 }
 
 type Command_SetLayout struct {
-	// Servers and shards; sent by the control plane only.
+	// Sets the servers and shards. Only the control plane sends it.
 	SetLayout *SetLayout `protobuf:"bytes,18,opt,name=set_layout,json=setLayout,proto3,oneof"`
 }
 
 type Command_Split struct {
-	// A shard gives up slots; sent by the control plane only.
+	// Removes slots from a shard. Only the control plane sends it.
 	Split *Split `protobuf:"bytes,19,opt,name=split,proto3,oneof"`
 }
 
 type Command_Adopt struct {
-	// A new shard takes them; sent by the control plane only.
+	// Gives those slots to a new shard. Only the control plane sends it.
 	Adopt *Adopt `protobuf:"bytes,20,opt,name=adopt,proto3,oneof"`
 }
 
 type Command_Mirror struct {
-	// A shard learns of nodes and jobs; sent by the control plane only.
+	// Copies changes of nodes and jobs to a shard. Only the control plane sends it.
 	Mirror *Mirror `protobuf:"bytes,21,opt,name=mirror,proto3,oneof"`
 }
 
@@ -2700,20 +2703,20 @@ func (*Command_InheritActor) isCommand_Kind() {}
 // RegisterNode starts an epoch of a node. If an older epoch of the node is still alive, it dies: its jobs fail and its actors are dead.
 type RegisterNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; repeating the newest epoch only
-	// updates the other fields.
+	// The node. Epoch 0 asks for the next epoch. An epoch that is older than the newest is refused as STALE. Repeating
+	// the newest epoch only updates the other fields.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// Address by which others reach it.
+	// Address at which others reach it.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// Name of its machine.
 	Hostname string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
 	// Build of its binary.
 	Build string `protobuf:"bytes,4,opt,name=build,proto3" json:"build,omitempty"`
-	// Its node manager's process.
+	// Its node manager's process id.
 	Pid int32 `protobuf:"varint,5,opt,name=pid,proto3" json:"pid,omitempty"`
-	// What it has, sorted by name, each name once.
+	// Its total resources, sorted by name. Each name occurs once.
 	Resources []*Quantity `protobuf:"bytes,6,rep,name=resources,proto3" json:"resources,omitempty"`
-	// Its labels, sorted by name, each name once.
+	// Its labels, sorted by name. Each name occurs once.
 	Labels        []*NodeLabel `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2798,10 +2801,10 @@ func (x *RegisterNode) GetLabels() []*NodeLabel {
 	return nil
 }
 
-// DrainNode stops new work on a node; the node learns it by an effect.
+// DrainNode makes a node stop accepting new work. The node is notified by an effect.
 type DrainNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node; epoch 0 is the newest.
+	// The node. Epoch 0 means the newest epoch.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
 	// The reason, as readable text; at most 4 KiB.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -2853,12 +2856,12 @@ func (x *DrainNode) GetReason() string {
 	return ""
 }
 
-// MarkNodeDead ends an epoch of a node: its jobs fail, its actors are dead. A dead node stays dead.
+// MarkNodeDead ends an epoch of a node: its jobs fail, and its actors are dead. A dead node stays dead.
 type MarkNodeDead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// Why.
+	// Why the node died.
 	Cause         *Cause `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2919,9 +2922,9 @@ type StartJob struct {
 	Program string `protobuf:"bytes,3,opt,name=program,proto3" json:"program,omitempty"`
 	// Language of the driver.
 	Language Language `protobuf:"varint,4,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
-	// The driver's process.
+	// The driver's process id.
 	Pid int32 `protobuf:"varint,5,opt,name=pid,proto3" json:"pid,omitempty"`
-	// The node at which the session is; it must be alive.
+	// The node to which the driver is connected. It must be alive.
 	Node          *NodeRef `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3006,7 +3009,7 @@ type FinishJob struct {
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// How it ended; not RUNNING.
 	Status JobStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.JobStatus" json:"status,omitempty"`
-	// Why.
+	// Why the job ended.
 	Cause         *Cause `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3071,7 +3074,7 @@ type CreateActor struct {
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The job, 16 bytes; it must be running.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Class.
+	// The actor's class.
 	Class string `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
 	// Name; empty for none.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
@@ -3202,7 +3205,7 @@ type MarkActorAlive struct {
 	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	// The worker process, 16 bytes.
 	WorkerId []byte `protobuf:"bytes,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// That process's number.
+	// The process id of that worker.
 	Pid           int32 `protobuf:"varint,5,opt,name=pid,proto3" json:"pid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3273,15 +3276,15 @@ func (x *MarkActorAlive) GetPid() int32 {
 	return 0
 }
 
-// MarkActorDead says that an incarnation ended. If the actor has restarts left and may restart, the next incarnation begins as
-// RESTARTING; else the actor is dead.
+// MarkActorDead says that an incarnation ended. If the actor has restarts left and may restart, the next incarnation
+// begins as RESTARTING. Otherwise the actor is dead.
 type MarkActorDead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The incarnation.
 	Incarnation uint32 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Why.
+	// Why the incarnation ended.
 	Cause *Cause `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
 	// Whether it stays dead even if it has restarts left.
 	NoRestart     bool `protobuf:"varint,4,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
@@ -3352,7 +3355,7 @@ type EndActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// Whether it stays dead even if it has restarts left: then it is dead at once.
+	// Whether it stays dead even if it has restarts left. If so, it is marked dead immediately.
 	NoRestart bool `protobuf:"varint,2,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
 	// The reason, as readable text; at most 4 KiB.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -3411,8 +3414,8 @@ func (x *EndActor) GetReason() string {
 	return ""
 }
 
-// PutFunctions records functions of a job. A name that the job has with another fingerprint or language is refused as CONFLICT,
-// and then none is recorded.
+// PutFunctions records functions of a job. If the job already has one of the names with another fingerprint or
+// language, the command is refused as CONFLICT, and no function is recorded.
 type PutFunctions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The functions, all of one job that is running; at most 4,096.
@@ -3467,7 +3470,7 @@ type PutKey struct {
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// Value.
 	Value []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// What must hold.
+	// The precondition.
 	Condition PutKey_Condition `protobuf:"varint,4,opt,name=condition,proto3,enum=mobula.v1.PutKey_Condition" json:"condition,omitempty"`
 	// The version for CONDITION_VERSION.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
@@ -3550,14 +3553,14 @@ func (x *PutKey) GetUseReserve() bool {
 	return false
 }
 
-// DeleteKey deletes a key. A key that does not exist is NOT_FOUND.
+// DeleteKey deletes a key. If the key does not exist, the result is NOT_FOUND.
 type DeleteKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Namespace.
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Key.
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The version that it must have; 0 is any.
+	// The version that the key must have; 0 means any version.
 	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3618,7 +3621,7 @@ func (x *DeleteKey) GetVersion() uint64 {
 // The result has the incarnation. A refusal names the actor if no node can take it over.
 type InheritActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The actor, 16 bytes. It must have a restart left, and its name must still lead to it.
+	// The actor, 16 bytes. It must have a restart left, and its name must still refer to it.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The lost node, 16 bytes.
 	From []byte `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
@@ -3700,7 +3703,7 @@ func (x *InheritActor) GetSpareShutdown() bool {
 // PutLineage records lineage. A record that exists is left as it is: a task's lineage never changes.
 type PutLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The records; at most 4,096. Their jobs must be running. Each shard takes all of its records or none.
+	// The records; at most 4,096. Their jobs must be running. Each shard stores all of its records or none.
 	Records       []*LineageRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3746,7 +3749,7 @@ func (x *PutLineage) GetRecords() []*LineageRecord {
 // DeleteLineage deletes lineage records. Records that do not exist are ignored.
 type DeleteLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The tasks, 16 bytes each, one after the other; at most 4,096.
+	// The tasks, 16 bytes each, concatenated; at most 4,096.
 	TaskIds       []byte `protobuf:"bytes,1,opt,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3789,12 +3792,12 @@ func (x *DeleteLineage) GetTaskIds() []byte {
 	return nil
 }
 
-// AckEffects says that a node has carried out its effects up to one.
+// AckEffects confirms that a node has carried out its effects, up to and including `through`.
 type AckEffects struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
 	Node *NodeRef `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// The last effect; only those of its shard are acknowledged.
+	// The id of the last effect. Only effects of the same shard are acknowledged.
 	Through       uint64 `protobuf:"varint,2,opt,name=through,proto3" json:"through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3844,8 +3847,8 @@ func (x *AckEffects) GetThrough() uint64 {
 	return 0
 }
 
-// StateLimits bound what the state keeps. They are part of the state, and change only by a command, because replicas that pruned differently would
-// diverge.
+// StateLimits limit the size of the state. They are part of the state, and change only by a command, because replicas
+// that pruned differently would diverge.
 type StateLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many of the newest dead nodes are kept.
@@ -3854,21 +3857,22 @@ type StateLimits struct {
 	EndedJobs uint32 `protobuf:"varint,2,opt,name=ended_jobs,json=endedJobs,proto3" json:"ended_jobs,omitempty"`
 	// How many of the newest dead actors are kept.
 	DeadActors uint32 `protobuf:"varint,3,opt,name=dead_actors,json=deadActors,proto3" json:"dead_actors,omitempty"`
-	// Clients whose request ids are remembered; the one that was silent longest is forgotten first.
+	// The maximum number of clients whose request ids are kept. The least recently active client is evicted first.
 	Clients uint32 `protobuf:"varint,4,opt,name=clients,proto3" json:"clients,omitempty"`
-	// Results remembered for each client.
+	// The maximum number of results that are kept for each client.
 	ResultsPerClient uint32 `protobuf:"varint,5,opt,name=results_per_client,json=resultsPerClient,proto3" json:"results_per_client,omitempty"`
-	// Bytes of keys and values; more is refused as LIMIT_EXCEEDED.
+	// The maximum bytes of keys and values. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	KeyBytes uint64 `protobuf:"varint,6,opt,name=key_bytes,json=keyBytes,proto3" json:"key_bytes,omitempty"`
-	// Bytes of lineage; more is refused as LIMIT_EXCEEDED.
+	// The maximum bytes of lineage. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	LineageBytes uint64 `protobuf:"varint,7,opt,name=lineage_bytes,json=lineageBytes,proto3" json:"lineage_bytes,omitempty"`
-	// Effects that may wait; a command that would add more is refused as LIMIT_EXCEEDED.
+	// The maximum number of pending effects. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	Effects uint32 `protobuf:"varint,8,opt,name=effects,proto3" json:"effects,omitempty"`
-	// Actors that are not dead; more are refused as LIMIT_EXCEEDED.
+	// The maximum number of actors that are not dead. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	LiveActors uint32 `protobuf:"varint,9,opt,name=live_actors,json=liveActors,proto3" json:"live_actors,omitempty"`
-	// Functions of one job; more are refused as LIMIT_EXCEEDED.
+	// The maximum number of functions of one job. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	FunctionsPerJob uint32 `protobuf:"varint,10,opt,name=functions_per_job,json=functionsPerJob,proto3" json:"functions_per_job,omitempty"`
-	// Results remembered for all clients together; beyond it the client that was silent longest is forgotten.
+	// The maximum number of results that are kept for all clients together. Above it, the least recently active client is
+	// evicted.
 	Results       uint32 `protobuf:"varint,11,opt,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3984,7 +3988,7 @@ func (x *StateLimits) GetResults() uint32 {
 // SetLimits changes the limits of the state.
 type SetLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The new limits, all of them.
+	// The complete set of new limits.
 	Limits        *StateLimits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4107,9 +4111,9 @@ type Layout struct {
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// The servers, oldest first; empty for a standalone control plane.
 	Servers []*ServerRecord `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
-	// Ids of the servers that were removed last, oldest first.
+	// Ids of the servers that were most recently removed, oldest first.
 	Removed []string `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
-	// The shards beside shard 0, from shard 1.
+	// The shards other than shard 0, starting with shard 1.
 	Shards        []*ShardRecord `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4336,7 +4340,7 @@ type Adopt struct {
 	Attempt uint64 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Number of the part, from 0.
 	Part uint64 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`
-	// The records. A header ends the adoption, and the shard serves.
+	// The records. A header completes the adoption, and the shard then starts serving.
 	Records       []*SnapshotRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4402,7 +4406,7 @@ type Mirror struct {
 	Records []*Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// Whether more has changed than fits into one command.
 	Partial bool `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`
-	// The limits of shard 0, which hold for each shard.
+	// The limits of shard 0, which apply to each shard.
 	Limits        *StateLimits `protobuf:"bytes,4,opt,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4471,7 +4475,7 @@ type CommandResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The outcome.
 	Code ResultCode `protobuf:"varint,1,opt,name=code,proto3,enum=mobula.v1.ResultCode" json:"code,omitempty"`
-	// One sentence for a person; empty when it is OK.
+	// One human-readable sentence; empty when it is OK.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The revision of the command's shard after the command.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -4584,10 +4588,10 @@ func (x *CommandResult) GetSpared() uint32 {
 	return 0
 }
 
-// Batch is commands of one client, applied in order.
+// Batch is a list of commands from one client, which are applied in order.
 type Batch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The client, 16 random bytes, new at each start of the client.
+	// The client's id: 16 random bytes, which the client generates each time it starts.
 	ClientId []byte `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// The client will not repeat any command up to this sequence number, so their results may be forgotten.
 	Acked uint64 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
@@ -4699,7 +4703,8 @@ type LogEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Version of the rules by which the entry is applied; a state machine that does not know it halts.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// The leader's clock when it proposed the entry, Unix time in nanoseconds; the only time that the state machine knows.
+	// The leader's clock when it proposed the entry, Unix time in nanoseconds. It is the only time that the state machine
+	// knows.
 	TimeUnixNs int64 `protobuf:"varint,2,opt,name=time_unix_ns,json=timeUnixNs,proto3" json:"time_unix_ns,omitempty"`
 	// The batches.
 	Batches       []*Batch `protobuf:"bytes,3,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -4765,7 +4770,7 @@ type Effect struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The node that must carry it out.
 	Node *NodeRef `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// What to do.
+	// The action.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -4860,7 +4865,7 @@ type isEffect_Kind interface {
 }
 
 type Effect_Drain struct {
-	// Take no new work.
+	// Accept no new work.
 	Drain *DrainEffect `protobuf:"bytes,3,opt,name=drain,proto3,oneof"`
 }
 
@@ -4880,7 +4885,7 @@ func (*Effect_EndActor) isEffect_Kind() {}
 
 func (*Effect_EndJob) isEffect_Kind() {}
 
-// DrainEffect tells a node to take no new work.
+// DrainEffect tells a node to accept no new work.
 type DrainEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The reason, as readable text.
@@ -4931,7 +4936,7 @@ type EndActorEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// The incarnation; a newer one is left alone.
+	// The incarnation to stop. A newer incarnation is not affected.
 	Incarnation uint32 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -5041,9 +5046,9 @@ type ClientRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client, 16 bytes.
 	ClientId []byte `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// No command up to this sequence number is applied any more; its result is forgotten.
+	// Commands up to this sequence number are no longer applied, and their results are no longer kept.
 	Floor uint64 `protobuf:"varint,2,opt,name=floor,proto3" json:"floor,omitempty"`
-	// When the client was last heard, as a count of batches.
+	// When the client was last active, as a count of applied batches.
 	LastBatch uint64 `protobuf:"varint,3,opt,name=last_batch,json=lastBatch,proto3" json:"last_batch,omitempty"`
 	// Number of results remembered.
 	Results       uint32 `protobuf:"varint,4,opt,name=results,proto3" json:"results,omitempty"`
@@ -5114,7 +5119,7 @@ type ResultRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client, 16 bytes.
 	ClientId []byte `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// The command.
+	// The command's sequence number.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// Its result.
 	Result        *CommandResult `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
@@ -5173,12 +5178,12 @@ func (x *ResultRecord) GetResult() *CommandResult {
 	return nil
 }
 
-// StateHeader is what the state keeps beside its tables.
+// StateHeader is the part of the state that is not in its tables.
 type StateHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the shard.
 	Shard uint32 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	// The slots that the shard owns, one bit each, the lowest bit of the first byte for slot 0; 32 bytes.
+	// A bitmap of the slots that the shard owns, 32 bytes. Slot 0 is the lowest bit of the first byte.
 	Slots []byte `protobuf:"bytes,2,opt,name=slots,proto3" json:"slots,omitempty"`
 	// The revision: how many commands have changed the state.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -5188,15 +5193,15 @@ type StateHeader struct {
 	Batches uint64 `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
 	// The limits.
 	Limits *StateLimits `protobuf:"bytes,6,opt,name=limits,proto3" json:"limits,omitempty"`
-	// Jobs that ended and whose lineage is still being dropped, 16 bytes each, one after the other, oldest first.
+	// Jobs that ended and whose lineage is still being dropped, 16 bytes each, concatenated, oldest first.
 	SweepingJobs []byte `protobuf:"bytes,7,opt,name=sweeping_jobs,json=sweepingJobs,proto3" json:"sweeping_jobs,omitempty"`
-	// Shard 0: servers and shards.
+	// In shard 0: the servers and shards.
 	Layout *Layout `protobuf:"bytes,8,opt,name=layout,proto3" json:"layout,omitempty"`
 	// The revision of shard 0 at which nodes, jobs or limits changed last, as far as this shard knows; 0 while there is one shard.
 	ClusterRevision uint64 `protobuf:"varint,9,opt,name=cluster_revision,json=clusterRevision,proto3" json:"cluster_revision,omitempty"`
-	// A shard without slots: the attempt that it is adopting.
+	// In a shard that has no slots yet: the Adopt.attempt that is in progress.
 	AdoptAttempt uint64 `protobuf:"varint,10,opt,name=adopt_attempt,json=adoptAttempt,proto3" json:"adopt_attempt,omitempty"`
-	// How many parts of that attempt it has.
+	// The number of parts of that attempt that have arrived.
 	AdoptParts    uint64 `protobuf:"varint,11,opt,name=adopt_parts,json=adoptParts,proto3" json:"adopt_parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5312,7 +5317,7 @@ func (x *StateHeader) GetAdoptParts() uint64 {
 // SnapshotRecord is one frame of a snapshot.
 type SnapshotRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the frame holds; the header is first and the trailer last.
+	// The content of the frame. The first frame is the header, and the last frame is the trailer.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -5453,17 +5458,17 @@ type SnapshotRecord_Result struct {
 }
 
 type SnapshotRecord_Effect struct {
-	// An effect that waits.
+	// A pending effect.
 	Effect *Effect `protobuf:"bytes,5,opt,name=effect,proto3,oneof"`
 }
 
 type SnapshotRecord_Trailer struct {
-	// The end.
+	// The trailer.
 	Trailer *SnapshotTrailer `protobuf:"bytes,6,opt,name=trailer,proto3,oneof"`
 }
 
 type SnapshotRecord_Journal struct {
-	// One of the last changes of nodes and jobs, which shard 0 keeps for the other shards.
+	// One of the recent changes of nodes and jobs, which shard 0 keeps for the other shards.
 	Journal *RecordEvent `protobuf:"bytes,7,opt,name=journal,proto3,oneof"`
 }
 
@@ -5582,7 +5587,7 @@ func (x *ApplyCommandsRequest) GetBatch() *Batch {
 	return nil
 }
 
-// ApplyCommandsResponse answers it.
+// ApplyCommandsResponse answers ApplyCommandsRequest.
 type ApplyCommandsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The results.
@@ -5683,10 +5688,10 @@ func (x *GetRecordsRequest) GetKeys() []*RecordKey {
 	return nil
 }
 
-// GetRecordsResponse answers it.
+// GetRecordsResponse answers GetRecordsRequest.
 type GetRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each key, in the order of the keys; without a kind where there is no such record.
+	// One record for each key, in the order of the keys. If a record does not exist, its `kind` is not set.
 	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// The revision at which shard 0 was read.
 	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -5752,9 +5757,9 @@ type ListRecordsRequest struct {
 	PageToken []byte `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whether dead nodes, ended jobs and dead actors are left out.
 	LiveOnly bool `protobuf:"varint,5,opt,name=live_only,json=liveOnly,proto3" json:"live_only,omitempty"`
-	// Jobs and actors: only those of this job, 16 bytes; empty for all.
+	// For jobs and actors: only the records of this job, 16 bytes; empty for all.
 	JobId []byte `protobuf:"bytes,6,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Keys: whether the values are left out.
+	// For keys: whether the values are left out.
 	KeysOnly      bool `protobuf:"varint,7,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5839,7 +5844,7 @@ func (x *ListRecordsRequest) GetKeysOnly() bool {
 	return false
 }
 
-// ListRecordsResponse answers it.
+// ListRecordsResponse answers ListRecordsRequest.
 type ListRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records.
@@ -5908,12 +5913,13 @@ type WatchRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The table and the prefix, as in ListRecordsRequest.
 	Prefix *RecordKey `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Begin after this revision, to resume a watch; it fails with OUT_OF_RANGE when that is too old to be known. 0 begins with the next change.
+	// Resumes a watch after this revision. If the revision is too old, the call fails with OUT_OF_RANGE. With 0, the
+	// watch begins with the next change.
 	AfterRevision uint64 `protobuf:"varint,2,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
 	// Begin with all existing records, and then continue with the changes; after_revision must be 0.
 	IncludeExisting bool `protobuf:"varint,3,opt,name=include_existing,json=includeExisting,proto3" json:"include_existing,omitempty"`
-	// Actors are watched shard by shard, and where there are several this must say which. An actor that moves to a new shard is
-	// deleted in the old one. All other tables are in shard 0.
+	// The shard whose actors are watched. It is required for actors if there are several shards. An actor that moves to a
+	// new shard is deleted in the old shard. All other tables are in shard 0.
 	Shard         *uint32 `protobuf:"varint,4,opt,name=shard,proto3,oneof" json:"shard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6056,7 +6062,7 @@ type RecordEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What happened.
 	Type EventType `protobuf:"varint,1,opt,name=type,proto3,enum=mobula.v1.EventType" json:"type,omitempty"`
-	// Which record.
+	// The key of the record.
 	Key *RecordKey `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// The record after the change; absent if it was deleted.
 	Record *Record `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
@@ -6453,10 +6459,10 @@ func (x *BeatRequest) GetQueued() uint32 {
 	return 0
 }
 
-// BeatResponse answers it.
+// BeatResponse answers BeatRequest.
 type BeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long after this heartbeat the node is declared dead, in nanoseconds; 0 is never.
+	// How long after this heartbeat the node is declared dead, in nanoseconds; 0 means never.
 	LeaseNs int64 `protobuf:"varint,1,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
 	// Addresses of the voting servers. Any of them accepts the next heartbeat.
 	Servers       []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -6508,12 +6514,13 @@ func (x *BeatResponse) GetServers() []string {
 	return nil
 }
 
-// FindRoomRequest describes work that looks for a node.
+// FindRoomRequest describes work that needs a node.
 type FindRoomRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The calling node, which is never selected.
 	From *NodeRef `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// What one task needs, by name as in NodeRecord.resources: "CPU", "GPU", "memory" and custom names; each name once, at most 64.
+	// The resources that one task needs; at most 64. The names are as in NodeRecord.resources: "CPU", "GPU", "memory" and
+	// custom names. Each name occurs once.
 	Demand []*Quantity `protobuf:"bytes,2,rep,name=demand,proto3" json:"demand,omitempty"`
 	// Conditions on the node's labels: label and expression, as in Options.label_selector. All must hold. At most 64.
 	Labels []*NodeLabel `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty"`
@@ -6523,7 +6530,8 @@ type FindRoomRequest struct {
 	NodeId []byte `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The maximum number of nodes, up to 100; 0 means 1.
 	Nodes uint32 `protobuf:"varint,6,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// How many such tasks wait; 0 is 1. Capacity for that many is set aside for the caller until the nodes' next heartbeats.
+	// How many such tasks wait; 0 means 1. Capacity for that many is set aside for the caller until the nodes' next
+	// heartbeats.
 	Tasks         uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6661,9 +6669,9 @@ type Room struct {
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
 	// Address by which other nodes reach it.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// Name of its machine, for people.
+	// Name of its machine, for display.
 	Hostname string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
-	// How many of the tasks would fit now; 0: it could run them, but not now.
+	// How many of the tasks would fit now. 0 means that the node could run them, but has no free capacity now.
 	Tasks         uint32 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6732,7 +6740,7 @@ type PlaceBundlesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The calling node. It may be selected, and it wins ties.
 	From *NodeRef `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// What the bundles need, from 1 to 16,384; at most 1,024 different resources.
+	// The demands of 1 to 16,384 bundles, with at most 1,024 different resources.
 	Bundles []*BundleDemand `protobuf:"bytes,2,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	// How the bundles are placed on nodes.
 	Strategy PlacementGroupStrategy `protobuf:"varint,3,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
@@ -6741,7 +6749,8 @@ type PlaceBundlesRequest struct {
 	// The nodes that have other bundles of this group, 16 bytes each and at most 1,000. A node may be listed once for each bundle. STRICT_PACK
 	// requires the same node, and STRICT_SPREAD excludes these nodes. PACK prefers them, and SPREAD prefers other nodes.
 	Taken [][]byte `protobuf:"bytes,5,rep,name=taken,proto3" json:"taken,omitempty"`
-	// The group, 16 bytes. If it does not fit, it goes before groups with a lower priority for as long as the request is repeated.
+	// The group, 16 bytes. If it does not fit, it takes precedence over groups with a lower priority for as long as the
+	// request is repeated.
 	PlacementGroupId []byte `protobuf:"bytes,6,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
 	// The group's job, 16 bytes.
 	JobId []byte `protobuf:"bytes,7,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -6849,7 +6858,7 @@ func (x *PlaceBundlesRequest) GetMayWait() bool {
 // BundleDemand is what one bundle reserves.
 type BundleDemand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By name as in NodeRecord.resources, each name once; at most 64.
+	// The resources, named as in NodeRecord.resources; at most 64. Each name occurs once.
 	Demand []*Quantity `protobuf:"bytes,1,rep,name=demand,proto3" json:"demand,omitempty"`
 	// Conditions on the labels of its node, with expressions as values; at most 64. A request has at most 1,024 different lists.
 	Labels        []*NodeLabel `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty"`
@@ -6901,11 +6910,11 @@ func (x *BundleDemand) GetLabels() []*NodeLabel {
 	return nil
 }
 
-// PlaceBundlesResponse has a place for every bundle, or for none.
+// PlaceBundlesResponse has a node for every bundle, or for none.
 type PlaceBundlesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each bundle, in their order, with tasks set to 1; empty if the bundles do not fit now. The capacity is set aside until
-	// the nodes' next heartbeats.
+	// One node for each bundle, in the order of the bundles, with tasks set to 1; empty if the bundles do not fit now.
+	// The capacity is set aside until the nodes' next heartbeats.
 	Rooms []*Room `protobuf:"bytes,1,rep,name=rooms,proto3" json:"rooms,omitempty"`
 	// Whether the bundles certainly cannot fit on the nodes that accept work, even if all were idle. A node that joins may change that.
 	Never bool `protobuf:"varint,2,opt,name=never,proto3" json:"never,omitempty"`
@@ -6984,7 +6993,7 @@ func (x *PlaceBundlesResponse) GetWaits() bool {
 	return false
 }
 
-// GetLoadsRequest asks what the nodes have free.
+// GetLoadsRequest asks for the free resources of the nodes.
 type GetLoadsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7024,7 +7033,7 @@ func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
 // GetLoadsResponse has a row for each node that sends heartbeats.
 type GetLoadsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The nodes, in no order.
+	// The nodes, in no particular order.
 	Loads         []*NodeLoad `protobuf:"bytes,1,rep,name=loads,proto3" json:"loads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7072,7 +7081,7 @@ type NodeLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// What it has free.
+	// Its free resources.
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
 	// Tasks that wait there for resources or a worker.
 	Queued uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
@@ -7147,11 +7156,11 @@ type JoinRequest struct {
 	Protocol uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The secret of the join token, 16 bytes.
 	Secret []byte `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Certificate signing request in DER; its key is that of the node, and all else in it is ignored. At most 4 KiB.
+	// A certificate signing request in DER, at most 4 KiB. It has the node's key. Its other content is ignored.
 	SigningRequest []byte `protobuf:"bytes,3,opt,name=signing_request,json=signingRequest,proto3" json:"signing_request,omitempty"`
-	// The id and epoch of the joining node. ALREADY_EXISTS: another process is that node.
+	// The id and epoch of the joining node. If another process runs as that node, the call fails with ALREADY_EXISTS.
 	Ref *NodeRef `protobuf:"bytes,4,opt,name=ref,proto3" json:"ref,omitempty"`
-	// Build of its binary, for people.
+	// Build of its binary, for display.
 	Build         string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -43,10 +43,11 @@ const (
 // shard. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a queue is full, the disk
 // is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have happened.
 type ControlPlaneServiceClient interface {
-	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
-	// it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
+	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop
+	// those after it. The call may be repeated with the same request ids after any error, because no command is applied
+	// twice.
 	ApplyCommands(ctx context.Context, in *ApplyCommandsRequest, opts ...grpc.CallOption) (*ApplyCommandsResponse, error)
-	// GetRecords reads records by key, those of one shard at one revision.
+	// GetRecords reads records by key. All records of one shard are read at the same revision.
 	GetRecords(ctx context.Context, in *GetRecordsRequest, opts ...grpc.CallOption) (*GetRecordsResponse, error)
 	// ListRecords reads the records of one table in the order of their keys, a page at a time.
 	ListRecords(ctx context.Context, in *ListRecordsRequest, opts ...grpc.CallOption) (*ListRecordsResponse, error)
@@ -63,7 +64,8 @@ type ControlPlaneServiceClient interface {
 	Beat(ctx context.Context, in *BeatRequest, opts ...grpc.CallOption) (*BeatResponse, error)
 	// FindRoom is node selection: it returns nodes with capacity for work that the calling node cannot run soon.
 	FindRoom(ctx context.Context, in *FindRoomRequest, opts ...grpc.CallOption) (*FindRoomResponse, error)
-	// PlaceBundles says to which nodes the bundles of a placement group should go. It reserves nothing: the nodes do.
+	// PlaceBundles selects nodes for the bundles of a placement group. It reserves nothing, because the nodes make the
+	// reservations.
 	PlaceBundles(ctx context.Context, in *PlaceBundlesRequest, opts ...grpc.CallOption) (*PlaceBundlesResponse, error)
 	// GetLoads returns the load that each node reported in its last heartbeat.
 	GetLoads(ctx context.Context, in *GetLoadsRequest, opts ...grpc.CallOption) (*GetLoadsResponse, error)
@@ -203,10 +205,11 @@ func (c *controlPlaneServiceClient) GetLoads(ctx context.Context, in *GetLoadsRe
 // shard. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a queue is full, the disk
 // is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have happened.
 type ControlPlaneServiceServer interface {
-	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
-	// it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
+	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop
+	// those after it. The call may be repeated with the same request ids after any error, because no command is applied
+	// twice.
 	ApplyCommands(context.Context, *ApplyCommandsRequest) (*ApplyCommandsResponse, error)
-	// GetRecords reads records by key, those of one shard at one revision.
+	// GetRecords reads records by key. All records of one shard are read at the same revision.
 	GetRecords(context.Context, *GetRecordsRequest) (*GetRecordsResponse, error)
 	// ListRecords reads the records of one table in the order of their keys, a page at a time.
 	ListRecords(context.Context, *ListRecordsRequest) (*ListRecordsResponse, error)
@@ -223,7 +226,8 @@ type ControlPlaneServiceServer interface {
 	Beat(context.Context, *BeatRequest) (*BeatResponse, error)
 	// FindRoom is node selection: it returns nodes with capacity for work that the calling node cannot run soon.
 	FindRoom(context.Context, *FindRoomRequest) (*FindRoomResponse, error)
-	// PlaceBundles says to which nodes the bundles of a placement group should go. It reserves nothing: the nodes do.
+	// PlaceBundles selects nodes for the bundles of a placement group. It reserves nothing, because the nodes make the
+	// reservations.
 	PlaceBundles(context.Context, *PlaceBundlesRequest) (*PlaceBundlesResponse, error)
 	// GetLoads returns the load that each node reported in its last heartbeat.
 	GetLoads(context.Context, *GetLoadsRequest) (*GetLoadsResponse, error)
@@ -518,7 +522,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ClusterService is how nodes become members of a cluster. The node that has the cluster's authority serves it, over TLS.
+// ClusterService admits nodes to a cluster. Every server has the cluster's certificate authority, and serves this
+// service over TLS.
 type ClusterServiceClient interface {
 	// Join gives a node a certificate in exchange for a token. It is the only method that may be called without a certificate.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
@@ -558,7 +563,8 @@ func (c *clusterServiceClient) Renew(ctx context.Context, in *RenewRequest, opts
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
 //
-// ClusterService is how nodes become members of a cluster. The node that has the cluster's authority serves it, over TLS.
+// ClusterService admits nodes to a cluster. Every server has the cluster's certificate authority, and serves this
+// service over TLS.
 type ClusterServiceServer interface {
 	// Join gives a node a certificate in exchange for a token. It is the only method that may be called without a certificate.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)

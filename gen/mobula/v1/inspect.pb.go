@@ -27,7 +27,7 @@ const (
 // in the first request, and repeat the request with each answer's cursor and without `tail`.
 type SearchLogsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only lines that contain this text, in any case; at most 256 bytes.
+	// Only lines that contain this text, ignoring case; at most 256 bytes.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// Only lines of this job, 16 bytes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -41,15 +41,15 @@ type SearchLogsRequest struct {
 	WorkerId []byte `protobuf:"bytes,6,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// Only lines of this node, 16 bytes.
 	NodeId []byte `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Only lines of this stream; not set is both.
+	// Only lines of this stream. If it is not set, both streams are searched.
 	Stream LogStream `protobuf:"varint,8,opt,name=stream,proto3,enum=mobula.v1.LogStream" json:"stream,omitempty"`
-	// The most lines to return; 0 is 1,000, and the largest is 10,000. An answer also has at most about 1 MiB.
+	// The maximum number of lines, up to 10,000; 0 means 1,000. An answer also has at most about 1 MiB.
 	Limit uint32 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whether the newest lines are wanted instead of the oldest.
+	// Whether to return the newest lines instead of the oldest.
 	Tail bool `protobuf:"varint,10,opt,name=tail,proto3" json:"tail,omitempty"`
-	// Only lines after those of the answer that had this cursor.
+	// The cursor of an earlier answer. Only the lines after that answer are returned.
 	Cursor []byte `protobuf:"bytes,11,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// Whether only the node that is asked answers.
+	// Whether the receiving node answers alone, without asking other nodes.
 	Local         bool `protobuf:"varint,12,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -184,7 +184,7 @@ type LogLine struct {
 	JobId []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The worker, 16 bytes.
 	WorkerId []byte `protobuf:"bytes,6,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// The worker's process.
+	// The worker's process id.
 	Pid int32 `protobuf:"varint,7,opt,name=pid,proto3" json:"pid,omitempty"`
 	// The task, 16 bytes; empty if it is not known.
 	TaskId []byte `protobuf:"bytes,8,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -365,9 +365,9 @@ type SummarizeMemoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only objects of this job, 16 bytes.
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The most groups in each list; 0 is 1,000, and the largest is 10,000.
+	// The maximum number of groups in each list, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whether only the node that is asked answers.
+	// Whether the receiving node answers alone, without asking other nodes.
 	Local         bool `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -424,12 +424,13 @@ func (x *SummarizeMemoryRequest) GetLocal() bool {
 	return false
 }
 
-// MemoryGroup is the sum of some objects that have a value. Each object counts once, however many nodes have a copy.
+// MemoryGroup has the totals for a group of objects that have a value. Each object counts once, however many nodes have
+// a copy.
 type MemoryGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes; empty in the total.
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// By call site: where the objects were submitted or put, "file:line"; empty if the client does not say.
+	// By call site: where the objects were submitted or put, "file:line"; empty if the client does not report it.
 	CallSite string `protobuf:"bytes,2,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// By call site: the function that returned them, which is empty for a put. By holder: the class of the worker's actor, or the program.
 	Function string `protobuf:"bytes,3,opt,name=function,proto3" json:"function,omitempty"`
@@ -448,10 +449,10 @@ type MemoryGroup struct {
 	SizeBytes uint64 `protobuf:"varint,9,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// The part of size_bytes that is in object stores or spilled. The rest is inline, in the memory of nodes.
 	StoredBytes uint64 `protobuf:"varint,10,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
-	// The part of stored_bytes that is spilled to disk; 0 by holder. If a function has several call sites, what other nodes have spilled of its
-	// results counts for the largest ones.
+	// The part of stored_bytes that is spilled to disk. It is 0 in the groups by holder. If a function has several call
+	// sites, its results that other nodes have spilled are attributed to the largest call sites.
 	DiskBytes uint64 `protobuf:"varint,11,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
-	// The part of stored_bytes that readers have mapped, likewise.
+	// The part of stored_bytes that readers have mapped. It is attributed in the same way as disk_bytes.
 	PinnedBytes   uint64 `protobuf:"varint,12,opt,name=pinned_bytes,json=pinnedBytes,proto3" json:"pinned_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -670,7 +671,7 @@ type SampleStacksRequest struct {
 	NodeId []byte `protobuf:"bytes,6,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// How long to sample, in milliseconds; at most 60,000. 0 asks for the current stacks.
 	DurationMs uint32 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
-	// Whether only the node that is asked answers.
+	// Whether the receiving node answers alone, without asking other nodes.
 	Local         bool `protobuf:"varint,8,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -851,13 +852,13 @@ type SampledWorker struct {
 	WorkerId []byte `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// Its node, 16 bytes.
 	NodeId []byte `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Its process.
+	// Its process id.
 	Pid int32 `protobuf:"varint,3,opt,name=pid,proto3" json:"pid,omitempty"`
 	// Its current stacks, those with a task first; empty in a profile.
 	Stacks []*Stack `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
-	// Why it gave no stacks, or stopped giving them, as a sentence.
+	// Why the worker returned no stacks, or stopped returning them, as a sentence.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	// How many samples it gave.
+	// The number of samples that the worker returned.
 	Samples       uint32 `protobuf:"varint,6,opt,name=samples,proto3" json:"samples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1011,9 +1012,9 @@ func (x *SampleStacksResponse) GetCoverage() *Coverage {
 // ListLibrariesRequest asks for status documents.
 type ListLibrariesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only those of this job, 16 bytes.
+	// Only documents of this job, 16 bytes.
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Whether only the node that is asked answers.
+	// Whether the receiving node answers alone, without asking other nodes.
 	Local         bool `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1071,7 +1072,7 @@ type LibraryStatus struct {
 	Library string `protobuf:"bytes,1,opt,name=library,proto3" json:"library,omitempty"`
 	// Identifies the document within its job and library; at most 256 bytes.
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// A JSON object of at most 32 KiB. docs/internals/protocol.md describes it.
+	// A JSON object of at most 32 KiB. docs/internals/protocol/workers.md describes it.
 	Json string `protobuf:"bytes,3,opt,name=json,proto3" json:"json,omitempty"`
 	// The job, 16 bytes.
 	JobId []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -1213,7 +1214,7 @@ func (x *ListLibrariesResponse) GetCoverage() *Coverage {
 // StopRequest names exactly one job, task or actor.
 type StopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The job to stop, 16 bytes. Its driver's session is closed with an error, and its detached actors stay.
+	// The job to stop, 16 bytes. Its driver's session is closed with an error, and its detached actors keep running.
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The task to cancel, 16 bytes, with the tasks that it has submitted.
 	TaskId []byte `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -1223,9 +1224,10 @@ type StopRequest struct {
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// For an actor: whether it restarts if it has restarts left.
 	AllowRestart bool `protobuf:"varint,5,opt,name=allow_restart,json=allowRestart,proto3" json:"allow_restart,omitempty"`
-	// Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error includes it, after "was cancelled by".
+	// Who makes the request, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error
+	// includes it, after "was cancelled by".
 	Requester string `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
-	// Whether only the node that is asked acts.
+	// Whether the receiving node acts alone, without asking other nodes.
 	Local         bool `protobuf:"varint,7,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -32,21 +32,22 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// InspectService looks inside the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends the request to
-// the other nodes with `local` set, and names those that did not answer in the Coverage. Filters that are set must all match. Every call
-// may fail as the calls of NodeService do.
+// InspectService inspects the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends
+// the request to the other nodes with `local` set, and names those that did not answer in the Coverage. Filters that
+// are set must all match. Every call may fail as the calls of NodeService do.
 type InspectServiceClient interface {
 	// SearchLogs returns the lines that workers have printed, oldest first. The work for one answer is bounded.
 	SearchLogs(ctx context.Context, in *SearchLogsRequest, opts ...grpc.CallOption) (*SearchLogsResponse, error)
 	// SummarizeMemory sums the sizes of all objects by call site and by holder, however many objects there are.
 	SummarizeMemory(ctx context.Context, in *SummarizeMemoryRequest, opts ...grpc.CallOption) (*SummarizeMemoryResponse, error)
-	// SampleStacks returns the current stacks of workers, or a wall-clock profile. It is NOT_FOUND if the request names a worker, a task or
-	// an actor that no node runs.
+	// SampleStacks returns the current stacks of workers, or a wall-clock profile. It fails with NOT_FOUND if the request
+	// names a worker, a task or an actor that no node runs.
 	SampleStacks(ctx context.Context, in *SampleStacksRequest, opts ...grpc.CallOption) (*SampleStacksResponse, error)
 	// ListLibraries lists the status documents that Serve, Tune, Train and Data have published, newest first.
 	ListLibraries(ctx context.Context, in *ListLibrariesRequest, opts ...grpc.CallOption) (*ListLibrariesResponse, error)
-	// Stop stops a job, cancels a task or kills an actor. It is the only call of this service that changes anything. It is NOT_FOUND if no
-	// node has such unfinished work, which is also the answer to a repetition, and UNAVAILABLE if a node that may have it did not answer.
+	// Stop stops a job, cancels a task or kills an actor. It is the only call of this service that changes anything. It
+	// fails with NOT_FOUND if no node has such unfinished work, so a repeated call also fails in that way. It fails with
+	// UNAVAILABLE if a node that may have the work did not answer.
 	Stop(ctx context.Context, in *StopRequest, opts ...grpc.CallOption) (*StopResponse, error)
 }
 
@@ -112,21 +113,22 @@ func (c *inspectServiceClient) Stop(ctx context.Context, in *StopRequest, opts .
 // All implementations must embed UnimplementedInspectServiceServer
 // for forward compatibility.
 //
-// InspectService looks inside the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends the request to
-// the other nodes with `local` set, and names those that did not answer in the Coverage. Filters that are set must all match. Every call
-// may fail as the calls of NodeService do.
+// InspectService inspects the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends
+// the request to the other nodes with `local` set, and names those that did not answer in the Coverage. Filters that
+// are set must all match. Every call may fail as the calls of NodeService do.
 type InspectServiceServer interface {
 	// SearchLogs returns the lines that workers have printed, oldest first. The work for one answer is bounded.
 	SearchLogs(context.Context, *SearchLogsRequest) (*SearchLogsResponse, error)
 	// SummarizeMemory sums the sizes of all objects by call site and by holder, however many objects there are.
 	SummarizeMemory(context.Context, *SummarizeMemoryRequest) (*SummarizeMemoryResponse, error)
-	// SampleStacks returns the current stacks of workers, or a wall-clock profile. It is NOT_FOUND if the request names a worker, a task or
-	// an actor that no node runs.
+	// SampleStacks returns the current stacks of workers, or a wall-clock profile. It fails with NOT_FOUND if the request
+	// names a worker, a task or an actor that no node runs.
 	SampleStacks(context.Context, *SampleStacksRequest) (*SampleStacksResponse, error)
 	// ListLibraries lists the status documents that Serve, Tune, Train and Data have published, newest first.
 	ListLibraries(context.Context, *ListLibrariesRequest) (*ListLibrariesResponse, error)
-	// Stop stops a job, cancels a task or kills an actor. It is the only call of this service that changes anything. It is NOT_FOUND if no
-	// node has such unfinished work, which is also the answer to a repetition, and UNAVAILABLE if a node that may have it did not answer.
+	// Stop stops a job, cancels a task or kills an actor. It is the only call of this service that changes anything. It
+	// fails with NOT_FOUND if no node has such unfinished work, so a repeated call also fails in that way. It fails with
+	// UNAVAILABLE if a node that may have the work did not answer.
 	Stop(context.Context, *StopRequest) (*StopResponse, error)
 	mustEmbedUnimplementedInspectServiceServer()
 }

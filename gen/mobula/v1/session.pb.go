@@ -4,9 +4,9 @@
 // 	protoc        (unknown)
 // source: mobula/v1/session.proto
 
-// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol.md states frames,
-// states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
-// (fields of type bytes), so that the node forwards them without encoding them again.
+// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol/
+// specifies the frames, states, credits and acknowledgements, and this file is their schema. Values are sent inside
+// frames as encoded Value messages (fields of type bytes), so that the node forwards them without encoding them again.
 
 package mobulav1
 
@@ -37,7 +37,7 @@ const (
 	FrameKind_FRAME_KIND_WELCOME FrameKind = 2
 	// Node to client: the session is refused; the node closes the connection.
 	FrameKind_FRAME_KIND_REFUSED FrameKind = 3
-	// Either way: a graceful close; the sender sends nothing more.
+	// In both directions: a graceful close; the sender sends nothing more.
 	FrameKind_FRAME_KIND_GOODBYE FrameKind = 4
 	// Client to node and node to worker: a Template.
 	FrameKind_FRAME_KIND_TEMPLATE FrameKind = 8
@@ -57,7 +57,7 @@ const (
 	FrameKind_FRAME_KIND_CANCEL FrameKind = 15
 	// Client to node: KillActor.
 	FrameKind_FRAME_KIND_KILL_ACTOR FrameKind = 16
-	// Either way: Credit.
+	// In both directions: Credit.
 	FrameKind_FRAME_KIND_CREDIT FrameKind = 17
 	// Node to client: Result.
 	FrameKind_FRAME_KIND_RESULT FrameKind = 18
@@ -69,11 +69,11 @@ const (
 	FrameKind_FRAME_KIND_NOTICE FrameKind = 21
 	// Client to node and node to worker: Consumed.
 	FrameKind_FRAME_KIND_CONSUMED FrameKind = 22
-	// Either way between nodes: Vacancy, a capacity report.
+	// In both directions between nodes: Vacancy, a capacity report.
 	FrameKind_FRAME_KIND_VACANCY FrameKind = 23
-	// Either way between nodes that have both set `locates`: Location.
+	// In both directions between nodes that have both set `locates`: Location.
 	FrameKind_FRAME_KIND_LOCATION FrameKind = 24
-	// Either way, with one descriptor beside it: Segment.
+	// In both directions, with one file descriptor attached: Segment.
 	FrameKind_FRAME_KIND_SEGMENT FrameKind = 32
 	// Client to node: GrantRequest.
 	FrameKind_FRAME_KIND_GRANT_REQUEST FrameKind = 33
@@ -83,7 +83,7 @@ const (
 	FrameKind_FRAME_KIND_FREED FrameKind = 35
 	// Client to node: Unpin.
 	FrameKind_FRAME_KIND_UNPIN FrameKind = 36
-	// Either way: SegmentGone.
+	// In both directions: SegmentGone.
 	FrameKind_FRAME_KIND_SEGMENT_GONE FrameKind = 37
 	// Node to client: Collect.
 	FrameKind_FRAME_KIND_COLLECT FrameKind = 38
@@ -236,7 +236,8 @@ const (
 	Role_ROLE_DRIVER Role = 1
 	// A process that the node manager started to run tasks and actors.
 	Role_ROLE_WORKER Role = 2
-	// Another node, for a job whose driver is there. Each end acts as both client and node: both submit, hold, get and answer.
+	// Another node, for a job whose driver is on that node. Each end acts as both client and node: both submit, hold, get
+	// and answer.
 	Role_ROLE_NODE Role = 3
 )
 
@@ -287,13 +288,13 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 type Draining int32
 
 const (
-	// Not set: it is not about to leave.
+	// Not set: the node is not draining.
 	Draining_DRAINING_UNSPECIFIED Draining = 0
 	// It accepts no more tasks, and peers must pull the values that they need from it. It reports this phase or a later one once a second.
 	Draining_DRAINING_BEGUN Draining = 1
 	// It only waits for the calls of its actors. Actors that can restart on another node are sent no more calls.
 	Draining_DRAINING_LAST Draining = 2
-	// The answer to DRAINING_LAST: nothing more comes.
+	// The answer to DRAINING_LAST: the sender has no more calls to send.
 	Draining_DRAINING_QUIET Draining = 3
 )
 
@@ -401,7 +402,7 @@ func (PlacementGroupStrategy) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{3}
 }
 
-// What the message says.
+// Op is the kind of the message.
 type Location_Op int32
 
 const (
@@ -645,7 +646,7 @@ func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28, 0}
 }
 
-// What to do.
+// Op is an operation on the table.
 type KeyValue_Op int32
 
 const (
@@ -657,7 +658,7 @@ const (
 	KeyValue_OP_PUT KeyValue_Op = 2
 	// Write a key that must not exist.
 	KeyValue_OP_PUT_IF_ABSENT KeyValue_Op = 3
-	// Write a key that must have a version.
+	// Write a key that must have the given version.
 	KeyValue_OP_COMPARE_AND_SET KeyValue_Op = 4
 	// Delete a key.
 	KeyValue_OP_DELETE KeyValue_Op = 5
@@ -721,7 +722,8 @@ type FunctionInfo struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Fingerprint of the canonical signature.
 	Fingerprint uint64 `protobuf:"varint,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// Parameters and results, then a line for each structure, as Template.contract writes them; may be empty. The cluster keeps it for people and tools.
+	// The parameters and results, followed by a line for each structure, in the format of Template.contract. It may be
+	// empty. The cluster stores it for display and for tools.
 	Signature     string `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -778,14 +780,15 @@ func (x *FunctionInfo) GetSignature() string {
 	return ""
 }
 
-// Hello opens a session. A driver that serves functions from its own executable sends that executable's descriptor beside it.
+// Hello opens a session. A driver that serves functions from its own executable attaches the executable's file
+// descriptor to this frame.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Version of this protocol; a node refuses a version that it does not support.
 	ProtocolVersion uint32 `protobuf:"varint,1,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"`
-	// Build of the client, for people.
+	// Build of the client, for display.
 	Build string `protobuf:"bytes,2,opt,name=build,proto3" json:"build,omitempty"`
-	// What the client is.
+	// The client's role.
 	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=mobula.v1.Role" json:"role,omitempty"`
 	// Secret of the node's directory (driver) or of the process (worker).
 	Secret []byte `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -793,20 +796,21 @@ type Hello struct {
 	Pid int32 `protobuf:"varint,5,opt,name=pid,proto3" json:"pid,omitempty"`
 	// Language of the client.
 	Language Language `protobuf:"varint,6,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
-	// Version of the language, for people and for values that depend on it.
+	// Version of the language, for display and for values that depend on it.
 	LanguageVersion string `protobuf:"bytes,7,opt,name=language_version,json=languageVersion,proto3" json:"language_version,omitempty"`
-	// Name of the program, for people; a driver's job carries it.
+	// Name of the program, for display. For a driver, it is recorded with the job.
 	Program string `protobuf:"bytes,8,opt,name=program,proto3" json:"program,omitempty"`
-	// Namespace of the job; empty makes an anonymous one.
+	// Namespace of the job. If it is empty, the job gets an anonymous namespace.
 	Namespace string `protobuf:"bytes,9,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Functions that the client calls (driver) or serves (worker).
 	Functions []*FunctionInfo `protobuf:"bytes,10,rep,name=functions,proto3" json:"functions,omitempty"`
-	// Bytes of results that the node may push before more credit comes.
+	// Bytes of results that the node may push before more credit arrives.
 	ResultCreditBytes uint64 `protobuf:"varint,11,opt,name=result_credit_bytes,json=resultCreditBytes,proto3" json:"result_credit_bytes,omitempty"`
-	// Whether the executable's descriptor comes beside this frame.
+	// Whether the executable's file descriptor is attached to this frame.
 	HasExecutable bool `protobuf:"varint,12,opt,name=has_executable,json=hasExecutable,proto3" json:"has_executable,omitempty"`
-	// How workers of this driver are started, for a language that has no program of its own: Python's interpreter (an absolute path) and the
-	// arguments that go before "-P -m mobula._zygote". What the interpreter needs to find mobula and the user's modules is in worker_env.
+	// The command that starts this driver's workers, for an interpreted language. For Python, it is the absolute path of
+	// the interpreter, and the arguments that go before "-P -m mobula._zygote". For TypeScript, it is the interpreter and
+	// all its arguments. worker_env has the variables that the interpreter needs to find mobula and the user's modules.
 	WorkerArgs []string `protobuf:"bytes,13,rep,name=worker_args,json=workerArgs,proto3" json:"worker_args,omitempty"`
 	// Working directory of the driver, in which its workers start.
 	WorkingDir string `protobuf:"bytes,14,opt,name=working_dir,json=workingDir,proto3" json:"working_dir,omitempty"`
@@ -816,7 +820,7 @@ type Hello struct {
 	WorkerId []byte `protobuf:"bytes,16,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// Whether the node stops when this driver's session closes (embedded node).
 	OwnsNode bool `protobuf:"varint,17,opt,name=owns_node,json=ownsNode,proto3" json:"owns_node,omitempty"`
-	// Whether log lines of workers are wanted.
+	// Whether the client wants to receive the output of workers.
 	WantsLogs bool `protobuf:"varint,18,opt,name=wants_logs,json=wantsLogs,proto3" json:"wants_logs,omitempty"`
 	// Whether the client can read spilled values. If it cannot, the node does not spill the values that the client uses.
 	ReadsFiles bool `protobuf:"varint,19,opt,name=reads_files,json=readsFiles,proto3" json:"reads_files,omitempty"`
@@ -824,18 +828,20 @@ type Hello struct {
 	Unpins bool `protobuf:"varint,20,opt,name=unpins,proto3" json:"unpins,omitempty"`
 	// The job, 16 bytes, when the role is node.
 	JobId []byte `protobuf:"bytes,21,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Address of the node that says hello, where the bytes of its values are fetched, when the role is node.
+	// The sender's address, when the role is node. The receiver fetches the sender's values from there.
 	Address string `protobuf:"bytes,22,opt,name=address,proto3" json:"address,omitempty"`
 	// Whether the receiver must fetch the job's executable from that address.
 	SendsExecutable bool `protobuf:"varint,23,opt,name=sends_executable,json=sendsExecutable,proto3" json:"sends_executable,omitempty"`
-	// SHA-256 of the job's executable, when the role is node: a node that has it from another job does not fetch it. Empty: it is fetched.
+	// SHA-256 of the job's executable, when the role is node. If the receiver already has that executable from another
+	// job, it does not fetch it. If the hash is empty, the receiver always fetches the executable.
 	ExecutableHash []byte `protobuf:"bytes,24,opt,name=executable_hash,json=executableHash,proto3" json:"executable_hash,omitempty"`
 	// The node of the job's driver, 16 bytes, when the role is node. It is empty if the sender does not know it, or if the job only remains for its
 	// detached actors. Then the job stays at the receiver only as long as the link that brought it there.
 	DriverNodeId []byte `protobuf:"bytes,25,opt,name=driver_node_id,json=driverNodeId,proto3" json:"driver_node_id,omitempty"`
 	// Address of that node.
 	DriverNodeAddress string `protobuf:"bytes,26,opt,name=driver_node_address,json=driverNodeAddress,proto3" json:"driver_node_address,omitempty"`
-	// Whether the sender has lost the node that brought the job to it, and asks the driver's node to take that place. The driver's node refuses if the job has ended.
+	// Whether the sender has lost the node that brought the job to it, and asks the driver's node to replace the lost
+	// node. The driver's node refuses if the job has ended.
 	ReplacesHome bool `protobuf:"varint,27,opt,name=replaces_home,json=replacesHome,proto3" json:"replaces_home,omitempty"`
 	// Whether the sender understands Location frames and stamps, when the role is node.
 	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
@@ -1160,24 +1166,24 @@ func (x *Hello) GetNoDescriptors() bool {
 	return false
 }
 
-// Limits that hold on both sides; docs/internals/protocol.md has the table of defaults.
+// Limits apply to both sides of a session. docs/reference/limits.md lists the defaults.
 type Limits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Longest payload of a frame in bytes.
+	// The maximum size of a frame's payload in bytes.
 	FrameBytes uint32 `protobuf:"varint,1,opt,name=frame_bytes,json=frameBytes,proto3" json:"frame_bytes,omitempty"`
-	// Longest value that goes inline in bytes.
+	// The maximum size of an inline value in bytes.
 	InlineBytes uint32 `protobuf:"varint,2,opt,name=inline_bytes,json=inlineBytes,proto3" json:"inline_bytes,omitempty"`
-	// Longest name in bytes.
+	// The maximum length of a name in bytes.
 	NameBytes uint32 `protobuf:"varint,3,opt,name=name_bytes,json=nameBytes,proto3" json:"name_bytes,omitempty"`
-	// Most arguments of a call.
+	// The maximum number of arguments of a call.
 	Args uint32 `protobuf:"varint,4,opt,name=args,proto3" json:"args,omitempty"`
-	// Most results of a call.
+	// The maximum number of results of a call.
 	Returns uint32 `protobuf:"varint,5,opt,name=returns,proto3" json:"returns,omitempty"`
-	// Most refs inside one value.
+	// The maximum number of refs inside one value.
 	RefsPerValue uint32 `protobuf:"varint,6,opt,name=refs_per_value,json=refsPerValue,proto3" json:"refs_per_value,omitempty"`
-	// Most bytes of specs and inline values that a job may have at the node.
+	// The maximum bytes of specs and inline values that a job may have at the node.
 	JobBytes uint64 `protobuf:"varint,7,opt,name=job_bytes,json=jobBytes,proto3" json:"job_bytes,omitempty"`
-	// Most tasks that a job may have at the node.
+	// The maximum number of tasks that a job may have at the node.
 	JobTasks uint64 `protobuf:"varint,8,opt,name=job_tasks,json=jobTasks,proto3" json:"job_tasks,omitempty"`
 	// Capacity of the object store in bytes.
 	StoreBytes    uint64 `protobuf:"varint,9,opt,name=store_bytes,json=storeBytes,proto3" json:"store_bytes,omitempty"`
@@ -1289,21 +1295,21 @@ type Welcome struct {
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// First 8 bytes of the ids of tasks that this session submits outside a task, and of its puts.
 	IdRoot []byte `protobuf:"bytes,4,opt,name=id_root,json=idRoot,proto3" json:"id_root,omitempty"`
-	// Build of the node, for people.
+	// Build of the node, for display.
 	Build string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
-	// Limits.
+	// The limits of the session.
 	Limits *Limits `protobuf:"bytes,6,opt,name=limits,proto3" json:"limits,omitempty"`
-	// Bytes of Submit and Put frames that may be sent before more credit comes.
+	// Bytes of Submit and Put frames that may be sent before more credit arrives.
 	CreditBytes uint64 `protobuf:"varint,7,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
-	// Number of Submit and Put frames likewise.
+	// The number of Submit and Put frames that may be sent before more credit arrives.
 	CreditCount uint64 `protobuf:"varint,8,opt,name=credit_count,json=creditCount,proto3" json:"credit_count,omitempty"`
 	// Namespace of the job.
 	Namespace string `protobuf:"bytes,9,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Address by which others reach this node.
+	// Address at which others reach this node.
 	Address string `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`
 	// Process id of the node manager.
 	NodePid int32 `protobuf:"varint,11,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
-	// To a worker: bytes of items of streams that it may yield before more credit comes; 0 means no limit.
+	// To a worker: bytes of stream items that it may yield before more credit arrives; 0 means no limit.
 	ItemCreditBytes uint64 `protobuf:"varint,12,opt,name=item_credit_bytes,json=itemCreditBytes,proto3" json:"item_credit_bytes,omitempty"`
 	// The "host:port" that the node advertises to its cluster; empty for a standalone node.
 	NetworkAddress string `protobuf:"bytes,13,opt,name=network_address,json=networkAddress,proto3" json:"network_address,omitempty"`
@@ -1516,7 +1522,7 @@ func (x *Welcome) GetPortable() bool {
 // Refused answers Hello if the session cannot be opened.
 type Refused struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, and what to do.
+	// Why the session was refused, and what the user can do.
 	Error         *ErrorValue `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1564,10 +1570,10 @@ type Goodbye struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The reason, as readable text.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
-	// From a driver: the unhandled error that makes the program close its session. The job then fails with that error's message.
+	// To a driver whose job was stopped: the error with which all its pending and later requests fail. From a driver: the
+	// unhandled error that makes the program close its session. The job then fails with that error's message.
 	Error *ErrorValue `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// From a driver without an error: the program exits before its end, with a status that the client cannot see.
+	// From a driver without an error: the program exits early, with a status that the client cannot see.
 	ExitStatusUnknown bool `protobuf:"varint,3,opt,name=exit_status_unknown,json=exitStatusUnknown,proto3" json:"exit_status_unknown,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -1624,10 +1630,10 @@ func (x *Goodbye) GetExitStatusUnknown() bool {
 	return false
 }
 
-// CallSite numbers a place in the source from which calls are submitted.
+// CallSite assigns a number to a source location from which calls are submitted.
 type CallSite struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the sender, from 1, dense.
+	// The number, which the sender chooses. Numbers start at 1 and have no gaps.
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// "file:line".
 	Location      string `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
@@ -1682,12 +1688,12 @@ func (x *CallSite) GetLocation() string {
 // Submit asks for one task: a call of a function, the creation of an actor, or a call of a method.
 type Submit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number of the submission within its session, from 1, without gaps; acknowledged by Credit; results carry it. Calls to
-	// one actor from one session run in its order.
+	// The sequence number of the submission within its session, from 1, without gaps. Credit acknowledges it, and results
+	// carry it. The calls from one session to one actor run in the order of their sequence numbers.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// The task, 16 bytes, made by the client.
+	// The task, 16 bytes, generated by the client.
 	TaskId []byte `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// The template.
+	// The id of the template.
 	Template uint32 `protobuf:"varint,3,opt,name=template,proto3" json:"template,omitempty"`
 	// The arguments as one encoded Value: an array in which a ref argument holds nil.
 	Args []byte `protobuf:"bytes,4,opt,name=args,proto3" json:"args,omitempty"`
@@ -1695,21 +1701,22 @@ type Submit struct {
 	RefArgs []*RefArg `protobuf:"bytes,5,rep,name=ref_args,json=refArgs,proto3" json:"ref_args,omitempty"`
 	// The actor, 16 bytes, for a call of a method.
 	ActorId []byte `protobuf:"bytes,6,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// Time that the caller gives the task from now, in nanoseconds; 0 means no limit.
+	// The time from now until the task's deadline, in nanoseconds; 0 means no limit.
 	TimeoutNs int64 `protobuf:"varint,7,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// W3C traceparent of the caller's span; empty when tracing is off.
 	Traceparent string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// W3C tracestate.
 	Tracestate string `protobuf:"bytes,9,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
-	// Number of the call site; 0 is unknown.
+	// Number of the call site; 0 means unknown.
 	CallSite uint32 `protobuf:"varint,10,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
-	// Node's handle of the task inside which this was submitted; 0 outside of one.
+	// The Execute.handle of the task that makes this submission; 0 outside a task.
 	Parent uint64 `protobuf:"varint,11,opt,name=parent,proto3" json:"parent,omitempty"`
 	// Names of the trailing arguments that were given by name.
 	Keywords []string `protobuf:"bytes,12,rep,name=keywords,proto3" json:"keywords,omitempty"`
 	// Between nodes: the incarnation of an actor that is created, or the attempt of a function task; 0 is the first.
 	Incarnation uint32 `protobuf:"varint,13,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
+	// Between nodes: the number of the actor's uncounted restarts, which draining a node caused. They do not count
+	// against max_restarts.
 	Spared uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`
 	// Between nodes, for a call of a method: a number for the process that has made the call. Only calls with the same number keep their order.
 	Caller uint32 `protobuf:"fixed32,20,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -1873,11 +1880,11 @@ func (x *Submit) GetBaggage() string {
 // Put stores a client's value as an object.
 type Put struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object, 20 bytes, made by the client.
+	// The object, 20 bytes, generated by the client.
 	ObjectId []byte `protobuf:"bytes,1,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
 	// Its encoded Value.
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// Number of the call site; 0 is unknown.
+	// Number of the call site; 0 means unknown.
 	CallSite      uint32 `protobuf:"varint,3,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1934,10 +1941,11 @@ func (x *Put) GetCallSite() uint32 {
 	return 0
 }
 
-// Hold adds one hold of the client on each object, or one pin; the client must be sure that another hold covers them at this moment.
+// Hold adds one hold or one pin of the client to each object. The client must be sure that another hold keeps each
+// object alive at this moment.
 type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ids, 20 bytes each.
+	// The object ids, 20 bytes each.
 	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	// Whether to pin the objects instead of holding them. The client already holds them, and keeps reading the arguments of a finishing task.
 	Pin           bool `protobuf:"varint,2,opt,name=pin,proto3" json:"pin,omitempty"`
@@ -1992,7 +2000,7 @@ func (x *Hold) GetPin() bool {
 // Release drops one hold of the client on each object.
 type Release struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ids, 20 bytes each.
+	// The object ids, 20 bytes each.
 	ObjectIds     []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2038,9 +2046,9 @@ func (x *Release) GetObjectIds() []byte {
 // Get asks for objects; each is answered by one Result when it is ready.
 type Get struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ids, 20 bytes each.
+	// The object ids, 20 bytes each.
 	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
-	// Whether only readiness is wanted, not the value.
+	// Whether to report only that an object is ready, without its value.
 	ReadyOnly     bool `protobuf:"varint,2,opt,name=ready_only,json=readyOnly,proto3" json:"ready_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2090,7 +2098,7 @@ func (x *Get) GetReadyOnly() bool {
 	return false
 }
 
-// Cancel cancels a task; its refs resolve to a CANCELLED error unless it was done first.
+// Cancel cancels a task; its refs resolve to a CANCELLED error unless it has already finished.
 type Cancel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// An object that the task returns, 20 bytes.
@@ -2214,11 +2222,12 @@ type Credit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node has accepted every Submit up to this sequence number. From a driver: the number of output notices that it has written.
 	Acked uint64 `protobuf:"varint,1,opt,name=acked,proto3" json:"acked,omitempty"`
-	// Bytes of Submit and Put (to a client) or of results (to the node) that may have been sent in all.
+	// The total bytes that the receiver may send. For a client these are Submit and Put frames, and for the node they are
+	// results.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Number of Submit and Put frames that may have been sent in all; not used towards the node.
+	// The total number of Submit and Put frames that the client may send. It is not used in a frame to the node.
 	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// To a worker: bytes of items of streams that it may have yielded in total; 0 leaves that credit unchanged.
+	// To a worker: the total bytes of stream items that it may yield; 0 leaves that credit unchanged.
 	ItemBytes uint64 `protobuf:"varint,4,opt,name=item_bytes,json=itemBytes,proto3" json:"item_bytes,omitempty"`
 	// To a client, if count is set: the job's inline values overflow its budget, so the client should keep no copies of those that it puts.
 	Overflowing   bool `protobuf:"varint,5,opt,name=overflowing,proto3" json:"overflowing,omitempty"`
@@ -2297,11 +2306,11 @@ type Vacancy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number under which the template was registered by the node that has the tasks.
 	Template uint32 `protobuf:"varint,1,opt,name=template,proto3" json:"template,omitempty"`
-	// How many.
+	// The number of unfinished tasks that the sender accepts.
 	Tasks uint32 `protobuf:"varint,2,opt,name=tasks,proto3" json:"tasks,omitempty"`
-	// Whether the sender has such tasks and asks.
+	// Whether the frame is a request for a report, from a node that has such tasks.
 	Asks bool `protobuf:"varint,3,opt,name=asks,proto3" json:"asks,omitempty"`
-	// When it is set, the frame says this and nothing else.
+	// The phase of a drain. If it is set, the frame is about the drain only, and is not a capacity report.
 	Draining Draining `protobuf:"varint,4,opt,name=draining,proto3,enum=mobula.v1.Draining" json:"draining,omitempty"`
 	// Why the node can run no task of the template, whatever resources become free; tasks is 0 then.
 	Refusal *ErrorValue `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
@@ -2312,8 +2321,8 @@ type Vacancy struct {
 	// With `asks`: the receiver first returns the sender's tasks that wait for resources and have never started. Each of them gets a
 	// Result with the error UNSCHEDULABLE and NOT_EXECUTED.
 	Recall bool `protobuf:"varint,8,opt,name=recall,proto3" json:"recall,omitempty"`
-	// From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them itself. `tasks` then
-	// counts only the room on the other nodes.
+	// From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them
+	// itself. `tasks` then counts only the capacity on the other nodes.
 	UseOwnBundles bool `protobuf:"varint,9,opt,name=use_own_bundles,json=useOwnBundles,proto3" json:"use_own_bundles,omitempty"`
 	// With `asks`: a reading of the sender's clock. The answer repeats it, so that the sender can measure the round trip.
 	AskedNs int64 `protobuf:"varint,10,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
@@ -2324,7 +2333,7 @@ type Vacancy struct {
 	StandbyLimit uint32 `protobuf:"varint,12,opt,name=standby_limit,json=standbyLimit,proto3" json:"standby_limit,omitempty"`
 	// How long the first standby task is expected to wait.
 	StandbyWaitNs int64 `protobuf:"varint,13,opt,name=standby_wait_ns,json=standbyWaitNs,proto3" json:"standby_wait_ns,omitempty"`
-	// The work that starts before the template's tasks on the sender, for people; empty if there is none.
+	// The work that starts before the template's tasks on the sender, for display; empty if there is none.
 	Ahead string `protobuf:"bytes,14,opt,name=ahead,proto3" json:"ahead,omitempty"`
 	// With DRAINING_LAST: how often the sender has entered that phase. DRAINING_QUIET repeats the number. Earlier versions send 0.
 	DrainRound    uint32 `protobuf:"varint,15,opt,name=drain_round,json=drainRound,proto3" json:"drain_round,omitempty"`
@@ -2470,7 +2479,7 @@ func (x *Vacancy) GetDrainRound() uint32 {
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
 type Location struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the message says.
+	// The kind of the message.
 	Op Location_Op `protobuf:"varint,1,opt,name=op,proto3,enum=mobula.v1.Location_Op" json:"op,omitempty"`
 	// The object, 20 bytes.
 	ObjectId []byte `protobuf:"bytes,2,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
@@ -2681,9 +2690,9 @@ type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind.
 	Kind Notice_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.Notice_Kind" json:"kind,omitempty"`
-	// The worker's process, 0 for a warning.
+	// The worker's process id; 0 for a warning.
 	Pid int32 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
-	// Who wrote it: a function, an actor class.
+	// The function or the actor class that wrote the lines.
 	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	// The text, without the last newline.
 	Lines []string `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"`
@@ -2768,12 +2777,12 @@ func (x *Notice) GetAlias() []byte {
 	return nil
 }
 
-// Query asks the node something that is answered once.
+// Query is a request to the node, which answers with one Reply.
 type Query struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the query within its session, echoed in the Reply.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What is asked.
+	// The request.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -3000,7 +3009,7 @@ type isQuery_Kind interface {
 }
 
 type Query_GetActor struct {
-	// An actor by its name.
+	// Looks up an actor by its name.
 	GetActor *GetActor `protobuf:"bytes,2,opt,name=get_actor,json=getActor,proto3,oneof"`
 }
 
@@ -3035,7 +3044,7 @@ type Query_RemovePlacementGroup struct {
 }
 
 type Query_ListPlacementGroups struct {
-	// The placement groups.
+	// Lists placement groups.
 	ListPlacementGroups *ListPlacementGroups `protobuf:"bytes,9,opt,name=list_placement_groups,json=listPlacementGroups,proto3,oneof"`
 }
 
@@ -3045,7 +3054,7 @@ type Query_ListNamedActors struct {
 }
 
 type Query_ServedModule struct {
-	// What this process serves.
+	// Records a module that this process serves.
 	ServedModule *ServedModule `protobuf:"bytes,11,opt,name=served_module,json=servedModule,proto3,oneof"`
 }
 
@@ -3176,7 +3185,7 @@ type ServedModule struct {
 	Schema string `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
 	// As in Template; may be empty.
 	Contract string `protobuf:"bytes,2,opt,name=contract,proto3" json:"contract,omitempty"`
-	// The file or program that has the module, for people.
+	// The file or program that has the module, for display.
 	File          string `protobuf:"bytes,3,opt,name=file,proto3" json:"file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3292,7 +3301,7 @@ func (x *OfferCode) GetDirectory() bool {
 // StateCall is a unary call of NodeService through the session, for clients without gRPC.
 type StateCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the method, "ListTasks".
+	// The name of the method, such as "ListTasks".
 	Method string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
 	// The encoded request.
 	Request       []byte `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
@@ -3347,13 +3356,13 @@ func (x *StateCall) GetRequest() []byte {
 // CreatePlacementGroup reserves resources together: all bundles or none.
 type CreatePlacementGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The group, 16 bytes, made by the client.
+	// The group, 16 bytes, generated by the client.
 	PlacementGroupId []byte `protobuf:"bytes,1,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
 	// What each bundle reserves.
 	Bundles []*Bundle `protobuf:"bytes,2,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	// How they are placed on nodes.
 	Strategy PlacementGroupStrategy `protobuf:"varint,3,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
-	// Its name within the namespace of the job; empty is none.
+	// Its name within the namespace of the job; empty if it has no name.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// Whether it outlives its job.
 	Detached bool `protobuf:"varint,5,opt,name=detached,proto3" json:"detached,omitempty"`
@@ -3438,11 +3447,12 @@ func (x *CreatePlacementGroup) GetWaitNs() int64 {
 // Bundle is one reservation of a placement group.
 type Bundle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Resources, name to units; "CPU", "GPU" and "memory" beside custom ones.
+	// The resources, as units by resource name. The names are "CPU", "GPU", "memory" and those of custom resources.
 	Resources map[string]int64 `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Conditions on the labels of the bundle's node, label to expression as in Options; at most 64. See Welcome.bundle_selectors.
 	LabelSelector map[string]string `protobuf:"bytes,2,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+	// The resources such as "node:10.0.0.1" that the client has translated into label_selector, as units by resource
+	// name. They only appear in listings.
 	NodeResources map[string]int64 `protobuf:"bytes,3,rep,name=node_resources,json=nodeResources,proto3" json:"node_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3545,12 +3555,12 @@ func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
 	return nil
 }
 
-// ListPlacementGroups asks for the job's groups, or for one.
+// ListPlacementGroups asks for all groups of the job, or for one group.
 type ListPlacementGroups struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The group, 16 bytes; empty is any.
+	// Only this group, 16 bytes; empty for all.
 	PlacementGroupId []byte `protobuf:"bytes,1,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
-	// The name; empty is any.
+	// Only the group with this name; empty for all.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3600,7 +3610,7 @@ func (x *ListPlacementGroups) GetName() string {
 	return ""
 }
 
-// PlacementGroupInfo is what is known of a group.
+// PlacementGroupInfo describes a placement group.
 type PlacementGroupInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The group, 16 bytes.
@@ -3615,7 +3625,7 @@ type PlacementGroupInfo struct {
 	Bundles []*Bundle `protobuf:"bytes,5,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	// Node of each bundle, 16 bytes, when it is reserved.
 	BundleNodes [][]byte `protobuf:"bytes,6,rep,name=bundle_nodes,json=bundleNodes,proto3" json:"bundle_nodes,omitempty"`
-	// Why it waits, for people.
+	// Why it waits, for display.
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3703,7 +3713,7 @@ func (x *PlacementGroupInfo) GetReason() string {
 // ListNamedActors asks for the names of live actors.
 type ListNamedActors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether those of all namespaces are wanted, or of the job's only.
+	// Whether to list the actors of all namespaces. Otherwise only the job's namespace is listed.
 	AllNamespaces bool `protobuf:"varint,1,opt,name=all_namespaces,json=allNamespaces,proto3" json:"all_namespaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3806,7 +3816,7 @@ type GetActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Its namespace; empty is the job's.
+	// Its namespace. If it is empty, the job's namespace is used.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Between nodes: the actor, 16 bytes. If it is set, the name is ignored, except by nodes of earlier versions.
 	ActorId       []byte `protobuf:"bytes,3,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
@@ -3870,13 +3880,13 @@ type KeyValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The operation.
 	Op KeyValue_Op `protobuf:"varint,1,opt,name=op,proto3,enum=mobula.v1.KeyValue_Op" json:"op,omitempty"`
-	// Namespace of the key; empty is the job's.
+	// Namespace of the key. If it is empty, the job's namespace is used.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The key or the prefix.
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// The value to write.
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	// The version that must hold for OP_COMPARE_AND_SET.
+	// For OP_COMPARE_AND_SET: the version that the key must have.
 	Version       uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3947,7 +3957,7 @@ func (x *KeyValue) GetVersion() uint64 {
 	return 0
 }
 
-// ResourcesQuery asks for the totals and what is free.
+// ResourcesQuery asks for the total and the free resources.
 type ResourcesQuery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4079,11 +4089,11 @@ type Reply struct {
 	Actor *ActorFound `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`
 	// Entries of the key-value table.
 	Entries []*KeyValueEntry `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
-	// Resources, name to units.
+	// Total resources, as units by resource name.
 	Total map[string]int64 `protobuf:"bytes,5,rep,name=total,proto3" json:"total,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// Free resources, name to units.
+	// Free resources, as units by resource name.
 	Available map[string]int64 `protobuf:"bytes,6,rep,name=available,proto3" json:"available,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// Text for people.
+	// Human-readable text, or the hash that answers OfferCode.
 	Text string `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`
 	// The encoded response of a StateCall.
 	State []byte `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
@@ -4359,16 +4369,18 @@ func (x *KeyValueEntry) GetVersion() uint64 {
 	return 0
 }
 
-// Segment announces a shared-memory segment; its descriptor comes beside the frame.
+// Segment announces a shared-memory segment. The segment's file descriptor is attached to the frame.
 type Segment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id on the node. A client that announces its own segment uses the id that a Grant gave it.
 	Segment uint32 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
 	// Length in bytes.
 	Size uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	// Node to client: it is a file on disk, which has no seals. The node alone can write it, and never shortens it.
+	// Node to client: whether the segment is a file on disk, which has no seals. Only the node can write to the file, and
+	// it never truncates it.
 	File bool `protobuf:"varint,3,opt,name=file,proto3" json:"file,omitempty"`
-	// Node to client: the number that the segment has among the descriptors of the node's process, for clients that cannot take the one beside the frame.
+	// Node to client: the segment's file descriptor number in the node's process, for clients that cannot receive the
+	// attached descriptor.
 	NodeFd        uint32 `protobuf:"varint,4,opt,name=node_fd,json=nodeFd,proto3" json:"node_fd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4432,21 +4444,21 @@ func (x *Segment) GetNodeFd() uint32 {
 	return 0
 }
 
-// GrantRequest asks for room in the object store.
+// GrantRequest asks for space in the object store.
 type GrantRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the request within its session, echoed in the Grant.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Bytes that the next object needs.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Number of the call site; 0 is unknown.
+	// Number of the call site; 0 means unknown.
 	CallSite uint32 `protobuf:"varint,3,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// How long the request may wait, in nanoseconds; 0 means no limit.
 	TimeoutNs int64 `protobuf:"varint,4,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// Set to withdraw an earlier request of that id.
 	Withdraw bool `protobuf:"varint,5,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
-	// Whether the node creates the segment, for a client that cannot. The segment has only this object, and is sealed once the client names its
-	// location.
+	// Whether the node creates the segment, for a client that cannot create one. The segment has only this object, and is
+	// sealed once the client names its location.
 	ByNode        bool `protobuf:"varint,6,opt,name=by_node,json=byNode,proto3" json:"by_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4529,13 +4541,13 @@ type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the request.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Length of the segment that the client may create; 0 when bytes were refused.
+	// Length of the segment that the client may create; 0 if the request was refused.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Id that the segment must have.
 	Segment uint32 `protobuf:"varint,3,opt,name=segment,proto3" json:"segment,omitempty"`
-	// Why not, when refused.
+	// The reason, if the request was refused.
 	Error *ErrorValue `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// The number that the segment has among the descriptors of the node's process, if the node has created it.
+	// The segment's file descriptor number in the node's process, if the node has created the segment.
 	NodeFd        uint32 `protobuf:"varint,5,opt,name=node_fd,json=nodeFd,proto3" json:"node_fd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4609,9 +4621,9 @@ func (x *Grant) GetNodeFd() uint32 {
 // Freed tells a writer that objects in its segments are gone and their space may be used again.
 type Freed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The places.
+	// The blocks that were freed.
 	Blocks []*Block `protobuf:"bytes,1,rep,name=blocks,proto3" json:"blocks,omitempty"`
-	// Whether the writer must return its empty segments, because others wait for memory.
+	// Whether the writer must return its empty segments, because other writers wait for memory.
 	GiveBack      bool `protobuf:"varint,2,opt,name=give_back,json=giveBack,proto3" json:"give_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4661,10 +4673,11 @@ func (x *Freed) GetGiveBack() bool {
 	return false
 }
 
-// Unpin tells the node that the client no longer reads stored values that were pinned for it, one pin each.
+// Unpin tells the node that the client no longer reads stored values that were pinned for it. It removes one pin for
+// each id.
 type Unpin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ids, 20 bytes each.
+	// The object ids, 20 bytes each.
 	ObjectIds     []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4707,7 +4720,8 @@ func (x *Unpin) GetObjectIds() []byte {
 	return nil
 }
 
-// SegmentGone says that a segment will not be used again: by its writer (it gave it back) or by the node (readers may unmap it).
+// SegmentGone says that a segment will not be used again. A writer sends it to return the segment. The node sends it to
+// readers, which may then unmap the segment.
 type SegmentGone struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The segment.
@@ -4805,9 +4819,9 @@ type Execute struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node's number for this attempt; the worker echoes it.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Lane: tasks of one lane run one after another, in the order in which they came.
+	// The lane. The tasks of one lane run one at a time, in the order of their arrival.
 	Lane uint32 `protobuf:"varint,2,opt,name=lane,proto3" json:"lane,omitempty"`
-	// Template, in the node's numbering, sent before.
+	// The node's id for the template, which the node has sent earlier.
 	Template uint32 `protobuf:"varint,3,opt,name=template,proto3" json:"template,omitempty"`
 	// The task, 16 bytes.
 	TaskId []byte `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -4833,7 +4847,8 @@ type Execute struct {
 	Gpus []uint32 `protobuf:"varint,14,rep,packed,name=gpus,proto3" json:"gpus,omitempty"`
 	// Names of the trailing arguments that were given by name.
 	Keywords []string `protobuf:"bytes,15,rep,name=keywords,proto3" json:"keywords,omitempty"`
-	// Whether ids of children are derived (the task may run again) or drawn from the root.
+	// Whether the task may run again. If so, the ids of its child tasks are derived from the task. Otherwise they are
+	// generated from Welcome.id_root.
 	MayRunAgain bool `protobuf:"varint,16,opt,name=may_run_again,json=mayRunAgain,proto3" json:"may_run_again,omitempty"`
 	// Nanoseconds that the task waited at the node after its arguments were ready, for the trace; at least 1.
 	QueuedNs int64 `protobuf:"varint,17,opt,name=queued_ns,json=queuedNs,proto3" json:"queued_ns,omitempty"`
@@ -5112,13 +5127,13 @@ func (x *Checkpoint) GetValue() []byte {
 // Done gives the node the outcome of one Execute.
 type Done struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node's number.
+	// The task's Execute.handle.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// One encoded Value per result; on failure one with format ERROR.
+	// One encoded Value for each result. After a failure, there is a single Value with the format ERROR.
 	Results [][]byte `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
 	// Whether the user's function failed.
 	Failed bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Nanoseconds that it ran.
+	// The run time in nanoseconds.
 	RunNs int64 `protobuf:"varint,4,opt,name=run_ns,json=runNs,proto3" json:"run_ns,omitempty"`
 	// Whether the actor asked to exit in this call.
 	ExitActor bool `protobuf:"varint,5,opt,name=exit_actor,json=exitActor,proto3" json:"exit_actor,omitempty"`
@@ -5218,12 +5233,13 @@ func (x *Done) GetWaitedNs() int64 {
 	return 0
 }
 
-// Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
-// when the task is done, or to its error. Item i, from 1, is object i; the submitter has a hold on each and is told of it by a Result with its
-// index. An item that the node has from an earlier attempt stays as it is.
+// Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves
+// to the number of items when the task is done, or to its error. Item i, from 1, is object i. The submitter has a hold
+// on each item, and is notified by a Result with the item's index. If the node already has an item from an earlier
+// attempt, it keeps that item.
 type Yield struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node's number.
+	// The task's Execute.handle.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Index of the item, from 1, without gaps.
 	Index uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
@@ -5288,12 +5304,12 @@ func (x *Yield) GetValue() []byte {
 // producer may always send the item after the last one read, even without credit.
 type Consumed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The stream, object 0 of its task, 20 bytes; from a client.
+	// From a client: the stream, which is object 0 of its task, 20 bytes.
 	ObjectId []byte `protobuf:"bytes,1,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
 	// The total number of items read. It exceeds the number of items if the reader waits for the end of the stream. It is 2^63 if the stream has
 	// no reader any more, so that the producer never waits and its items are dropped.
 	Items uint64 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
-	// The node's number of the task; to a worker.
+	// To a worker: the task's Execute.handle.
 	Handle        uint64 `protobuf:"varint,3,opt,name=handle,proto3" json:"handle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5350,10 +5366,10 @@ func (x *Consumed) GetHandle() uint64 {
 	return 0
 }
 
-// Blocked says that a running task waits in a get, and returns the tasks that are queued behind it in its lane.
+// Blocked says that a running task waits in a get, and returns the tasks that are queued after it in its lane.
 type Blocked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The task that waits; 0 when the process does not know which.
+	// The Execute.handle of the waiting task; 0 if the process does not know which task waits.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Tasks of the lane that have not begun and that the node must schedule again.
 	Returned []uint64 `protobuf:"varint,2,rep,packed,name=returned,proto3" json:"returned,omitempty"`
@@ -5492,7 +5508,7 @@ func (x *Awaited) GetNeed() uint32 {
 // Unblocked says that the task has resumed.
 type Unblocked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The task.
+	// The task's Execute.handle.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Whether the frame answers Execute.report_start instead of following Blocked. The task's time limit counts from now.
 	Started       bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
@@ -5648,7 +5664,7 @@ func (x *Revoked) GetReturned() []uint64 {
 // CancelTask cancels a running task.
 type CancelTask struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The task.
+	// The task's Execute.handle.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -5706,7 +5722,7 @@ type ActorGone struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// Between nodes: the incarnation that comes next; the last one when the actor is dead.
+	// Between nodes: the next incarnation, or the last incarnation if the actor is dead.
 	Incarnation uint32 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Between nodes: why the actor is permanently dead.
 	Death         *ErrorValue `protobuf:"bytes,3,opt,name=death,proto3" json:"death,omitempty"`

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/v1/state.proto
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
+// The state of a node, for the command line, the dashboard and tests. Nothing here is on the path of a task.
 
 package mobulav1
 
@@ -27,9 +27,9 @@ const (
 type Scope int32
 
 const (
-	// Not set: the state of the node that is asked.
+	// Not set: the state of the receiving node.
 	Scope_SCOPE_UNSPECIFIED Scope = 0
-	// The state of all nodes. The node that is asked asks the others, and waits three seconds for each.
+	// The state of all nodes. The receiving node asks the other nodes, and waits three seconds for each.
 	Scope_SCOPE_CLUSTER Scope = 1
 	// This node's share of another node's answer for SCOPE_CLUSTER: the rows that no other node reports.
 	Scope_SCOPE_SHARE Scope = 2
@@ -80,7 +80,7 @@ func (Scope) EnumDescriptor() ([]byte, []int) {
 type TaskState int32
 
 const (
-	// Not set; as a filter, any.
+	// Not set. As a filter, it matches every state.
 	TaskState_TASK_STATE_UNSPECIFIED TaskState = 0
 	// Arguments are missing.
 	TaskState_TASK_STATE_WAITING TaskState = 1
@@ -149,7 +149,7 @@ func (TaskState) EnumDescriptor() ([]byte, []int) {
 type ObjectState int32
 
 const (
-	// Not set; as a filter, any.
+	// Not set. As a filter, it matches every state.
 	ObjectState_OBJECT_STATE_UNSPECIFIED ObjectState = 0
 	// Its value is not ready.
 	ObjectState_OBJECT_STATE_PENDING ObjectState = 1
@@ -206,17 +206,17 @@ func (ObjectState) EnumDescriptor() ([]byte, []int) {
 type WorkerState int32
 
 const (
-	// Not set; as a filter, any.
+	// Not set. As a filter, it matches every state.
 	WorkerState_WORKER_STATE_UNSPECIFIED WorkerState = 0
-	// Started, not ready.
+	// It has started, but is not ready yet.
 	WorkerState_WORKER_STATE_STARTING WorkerState = 1
-	// Ready, with nothing to do.
+	// It is ready, and has no work.
 	WorkerState_WORKER_STATE_IDLE WorkerState = 2
-	// Runs tasks or holds actors.
+	// It runs tasks or hosts actors.
 	WorkerState_WORKER_STATE_BUSY WorkerState = 3
-	// Accepts no new work, and is about to exit.
+	// It accepts no new work, and is about to exit.
 	WorkerState_WORKER_STATE_ENDING WorkerState = 4
-	// Has exited.
+	// It has exited.
 	WorkerState_WORKER_STATE_ENDED WorkerState = 5
 )
 
@@ -271,7 +271,7 @@ func (WorkerState) EnumDescriptor() ([]byte, []int) {
 type ExitType int32
 
 const (
-	// Not set: it lives.
+	// Not set: the process is still running.
 	ExitType_EXIT_TYPE_UNSPECIFIED ExitType = 0
 	// The node stopped it, for example because it was idle.
 	ExitType_EXIT_TYPE_INTENDED_SYSTEM_EXIT ExitType = 1
@@ -338,7 +338,7 @@ type RuntimeEnvState int32
 const (
 	// Not set.
 	RuntimeEnvState_RUNTIME_ENV_STATE_UNSPECIFIED RuntimeEnvState = 0
-	// Nothing has needed it.
+	// No task or actor has needed it yet.
 	RuntimeEnvState_RUNTIME_ENV_STATE_IDLE RuntimeEnvState = 1
 	// It is being set up.
 	RuntimeEnvState_RUNTIME_ENV_STATE_BUILDING RuntimeEnvState = 2
@@ -399,15 +399,15 @@ type EventSource int32
 const (
 	// Not set.
 	EventSource_EVENT_SOURCE_UNSPECIFIED EventSource = 0
-	// A node began, or ended.
+	// A node started or stopped.
 	EventSource_EVENT_SOURCE_NODE EventSource = 1
-	// A job began, or ended.
+	// A job started or finished.
 	EventSource_EVENT_SOURCE_JOB EventSource = 2
-	// A worker process ended.
+	// A worker process exited.
 	EventSource_EVENT_SOURCE_WORKER EventSource = 3
-	// An actor ended.
+	// An actor died.
 	EventSource_EVENT_SOURCE_ACTOR EventSource = 4
-	// A task failed. One event stands for all tasks of a FailureGroup, and has the id and the time of the first.
+	// A task failed. One event represents all tasks of a FailureGroup, and has the id and the time of the first.
 	EventSource_EVENT_SOURCE_TASK EventSource = 5
 )
 
@@ -788,9 +788,9 @@ func (x *Coverage) GetMissing() []*MissingNode {
 // MissingNode is a node that did not answer.
 type MissingNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node, 16 bytes; empty when it is not known which others there are.
+	// The node, 16 bytes; empty if the list of the other nodes is not available.
 	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Why, in words.
+	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -845,7 +845,7 @@ type ResourceUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name: "CPU", "GPU", "memory", or that of a custom resource.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What the node has, units as in Options; memory in bytes.
+	// The node's total amount, in the units of Options. Memory is in bytes.
 	Total int64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// The free amount. It is negative for a while if blocked tasks resume and take their CPUs back.
 	Free          int64 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
@@ -904,7 +904,7 @@ func (x *ResourceUse) GetFree() int64 {
 	return 0
 }
 
-// StoreUse is the object store of a node; all sizes are in bytes.
+// StoreUse describes the object store of a node; all sizes are in bytes.
 type StoreUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The limit on the total length of all segments.
@@ -919,7 +919,7 @@ type StoreUse struct {
 	Segments uint32 `protobuf:"varint,5,opt,name=segments,proto3" json:"segments,omitempty"`
 	// Number of objects.
 	Objects uint32 `protobuf:"varint,6,opt,name=objects,proto3" json:"objects,omitempty"`
-	// Writers that wait for room.
+	// The number of writers that wait for space.
 	Waiting uint32 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Bytes of values that are spilled to disk now; they are not part of object_bytes.
 	DiskBytes uint64 `protobuf:"varint,8,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
@@ -1052,17 +1052,19 @@ func (x *StoreUse) GetReceivedBytes() uint64 {
 // NodeInfo is a node.
 type NodeInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the control plane knows of it.
+	// Its record in the control plane.
 	Record *NodeRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// Its resources by name; empty for a node that is dead.
 	Resources []*ResourceUse `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
-	// Its object store; set for the node that answers and, with SCOPE_CLUSTER, for all that did.
+	// Its object store. It is set for the answering node. With SCOPE_CLUSTER, it is also set for every other node that
+	// answered.
 	Store *StoreUse `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
 	// Tasks that wait there for resources or a worker.
 	Queued uint32 `protobuf:"varint,4,opt,name=queued,proto3" json:"queued,omitempty"`
 	// The age of the node's last heartbeat, in nanoseconds; 0 for the node that answers, and if nodes send no heartbeats.
 	HeardNs int64 `protobuf:"varint,5,opt,name=heard_ns,json=heardNs,proto3" json:"heard_ns,omitempty"`
-	// How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
+	// For SCOPE_CLUSTER: how far its clock is ahead of the answering node's clock, in nanoseconds. It is 0 if the offset
+	// is at most half a round trip, which is too small to measure.
 	ClockAheadNs int64 `protobuf:"varint,6,opt,name=clock_ahead_ns,json=clockAheadNs,proto3" json:"clock_ahead_ns,omitempty"`
 	// Whether it has unfinished tasks or live actors. GetStatus sets this field and the two below, and so does SCOPE_CLUSTER for the other
 	// nodes that answered. Older nodes do not set it.
@@ -1450,9 +1452,10 @@ type GetStatusResponse struct {
 	Actors uint32 `protobuf:"varint,6,opt,name=actors,proto3" json:"actors,omitempty"`
 	// Objects that are still referenced.
 	Objects uint64 `protobuf:"varint,7,opt,name=objects,proto3" json:"objects,omitempty"`
-	// Memory that the node's own process occupies, workers and shared memory not counted; 0 where the system does not say.
+	// The resident memory of the node's own process, without workers and shared memory; 0 if the system does not report
+	// it.
 	ResidentBytes uint64 `protobuf:"varint,8,opt,name=resident_bytes,json=residentBytes,proto3" json:"resident_bytes,omitempty"`
-	// Where the control plane keeps its data; empty when it keeps them in memory.
+	// The control plane's data directory; empty if the data is kept in memory.
 	ControlDir string `protobuf:"bytes,9,opt,name=control_dir,json=controlDir,proto3" json:"control_dir,omitempty"`
 	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
 	ClusterId     []byte `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1660,15 +1663,15 @@ type TaskInfo struct {
 	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The actor that it creates or calls, 16 bytes; empty for others.
 	ActorId []byte `protobuf:"bytes,7,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// The worker that has it, 16 bytes; empty when none has.
+	// The worker to which it is assigned, 16 bytes; empty if there is none.
 	WorkerId []byte `protobuf:"bytes,8,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// That worker's process.
+	// That worker's process id.
 	Pid int32 `protobuf:"varint,9,opt,name=pid,proto3" json:"pid,omitempty"`
 	// When it was submitted, Unix time in nanoseconds.
 	SubmittedUnixNs int64 `protobuf:"varint,10,opt,name=submitted_unix_ns,json=submittedUnixNs,proto3" json:"submitted_unix_ns,omitempty"`
 	// The number of arguments that are not ready, for WAITING.
 	MissingArgs uint32 `protobuf:"varint,11,opt,name=missing_args,json=missingArgs,proto3" json:"missing_args,omitempty"`
-	// Where it was submitted, "file:line"; empty when the client does not say.
+	// Where it was submitted, "file:line"; empty when the client does not report it.
 	CallSite string `protobuf:"bytes,12,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// Why it failed, for FAILED; at most 1,000 characters.
 	Error string `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
@@ -1678,24 +1681,24 @@ type TaskInfo struct {
 	Labels map[string]string `protobuf:"bytes,15,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// When its last attempt began, in nanoseconds since 1970; 0 when that is not known.
 	BegunUnixNs int64 `protobuf:"varint,16,opt,name=begun_unix_ns,json=begunUnixNs,proto3" json:"begun_unix_ns,omitempty"`
-	// When it ended, likewise.
+	// When it finished or failed, in nanoseconds since 1970; 0 when that is not known.
 	EndedUnixNs int64 `protobuf:"varint,17,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
 	// The task that submitted it, 16 bytes. It is set while the parent is unfinished, or if the parent was unfinished when this task finished.
 	// It is empty for a driver's task.
 	ParentTaskId []byte `protobuf:"bytes,18,opt,name=parent_task_id,json=parentTaskId,proto3" json:"parent_task_id,omitempty"`
 	// What kind of failure it was, for FAILED.
 	ErrorKind ErrorKind `protobuf:"varint,19,opt,name=error_kind,json=errorKind,proto3,enum=mobula.v1.ErrorKind" json:"error_kind,omitempty"`
-	// Language that serves it.
+	// The language of the workers that run it.
 	Language Language `protobuf:"varint,20,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
-	// The resources that it asks for, name to units; memory in bytes.
+	// The resources that it asks for, as units by resource name. Memory is in bytes.
 	Resources map[string]int64 `protobuf:"bytes,21,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The placement group in which it runs, 16 bytes; empty for none.
 	PlacementGroupId []byte `protobuf:"bytes,22,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
-	// Its runtime environment, JSON; empty for that of its job.
+	// Its runtime environment, JSON; empty if it uses the job's environment.
 	RuntimeEnv string `protobuf:"bytes,23,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
 	// When its arguments were ready, in nanoseconds since 1970; 0 when that is not known.
 	ArgsReadyUnixNs int64 `protobuf:"varint,24,opt,name=args_ready_unix_ns,json=argsReadyUnixNs,proto3" json:"args_ready_unix_ns,omitempty"`
-	// The node that has it, or had it last, 16 bytes; empty when none has.
+	// The node to which it is or was last assigned, 16 bytes; empty if there is none.
 	NodeId []byte `protobuf:"bytes,25,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Whether it is queued, and no live node has the resources or the labels that it needs.
 	Infeasible    bool `protobuf:"varint,26,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
@@ -1926,13 +1929,14 @@ type ListTasksRequest struct {
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Only functions whose name contains this; at most 256 bytes; empty for all.
 	Function string `protobuf:"bytes,4,opt,name=function,proto3" json:"function,omitempty"`
-	// The task with this id, 16 bytes, and no other; empty for all.
+	// Only the task with this id, 16 bytes; empty for all.
 	TaskId []byte `protobuf:"bytes,5,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Whose tasks.
+	// The nodes whose tasks are requested.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	// For SCOPE_SHARE: these tasks, 16 bytes each and at most 10,000, also those that the node runs for others.
+	// For SCOPE_SHARE: the tasks to list, 16 bytes each and at most 10,000. They are listed even if the node runs them
+	// for another node.
 	TaskIds [][]byte `protobuf:"bytes,8,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
 	// Whether the task that was submitted last comes first.
 	NewestFirst bool `protobuf:"varint,9,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
@@ -1940,9 +1944,9 @@ type ListTasksRequest struct {
 	ActorId []byte `protobuf:"bytes,10,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// Only tasks that this task submitted, 16 bytes; empty for all.
 	ParentTaskId []byte `protobuf:"bytes,11,opt,name=parent_task_id,json=parentTaskId,proto3" json:"parent_task_id,omitempty"`
-	// Only tasks that this node has, or had last, 16 bytes; empty for all.
+	// Only tasks that are or were last assigned to this node, 16 bytes; empty for all.
 	NodeId []byte `protobuf:"bytes,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Only tasks that this worker has, or had last, 16 bytes; empty for all.
+	// Only tasks that are or were last assigned to this worker, 16 bytes; empty for all.
 	WorkerId []byte `protobuf:"bytes,13,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// Only tasks that were submitted after this time, Unix time in nanoseconds; 0 for all.
 	SubmittedAfterUnixNs int64 `protobuf:"varint,14,opt,name=submitted_after_unix_ns,json=submittedAfterUnixNs,proto3" json:"submitted_after_unix_ns,omitempty"`
@@ -2181,7 +2185,7 @@ func (x *ListTasksResponse) GetByExecutor() bool {
 // SummarizeTasksRequest asks how many tasks there are.
 type SummarizeTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whose tasks.
+	// The nodes whose tasks are requested.
 	Scope Scope `protobuf:"varint,1,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// For SCOPE_SHARE: an unfinished task belongs to the node that it was forwarded to, because its owner does not know whether it has begun.
 	ByExecutor    bool `protobuf:"varint,20,opt,name=by_executor,json=byExecutor,proto3" json:"by_executor,omitempty"`
@@ -2242,7 +2246,7 @@ type TaskSummary struct {
 	Kind TemplateKind `protobuf:"varint,2,opt,name=kind,proto3,enum=mobula.v1.TemplateKind" json:"kind,omitempty"`
 	// As in TaskInfo.
 	State TaskState `protobuf:"varint,3,opt,name=state,proto3,enum=mobula.v1.TaskState" json:"state,omitempty"`
-	// How many.
+	// The number of tasks.
 	Count         uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2309,9 +2313,9 @@ func (x *TaskSummary) GetCount() uint64 {
 // SummarizeTasksResponse has the counts.
 type SummarizeTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By function, kind and state, in this order; at most 10,000 of them.
+	// The counts, sorted by function, kind and state; at most 10,000.
 	Rows []*TaskSummary `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
-	// How many tasks there are in all.
+	// The total number of tasks.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage *Coverage `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -2392,11 +2396,11 @@ type ActorInfo struct {
 	CallSite string `protobuf:"bytes,4,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// The actor's labels.
 	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The resources that it asks for, name to units; memory in bytes.
+	// The resources that it asks for, as units by resource name. Memory is in bytes.
 	Resources map[string]int64 `protobuf:"bytes,6,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The placement group in which it runs, 16 bytes; empty for none.
 	PlacementGroupId []byte `protobuf:"bytes,7,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
-	// Its runtime environment, JSON; empty for that of its job.
+	// Its runtime environment, JSON; empty if it uses the job's environment.
 	RuntimeEnv    string `protobuf:"bytes,8,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2499,13 +2503,13 @@ type ListActorsRequest struct {
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Only classes whose name contains this; at most 256 bytes; empty for all.
 	Class string `protobuf:"bytes,4,opt,name=class,proto3" json:"class,omitempty"`
-	// The actor with this id, 16 bytes, and no other; empty for all.
+	// Only the actor with this id, 16 bytes; empty for all.
 	ActorId []byte `protobuf:"bytes,5,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Whose actors.
+	// The nodes whose actors are requested.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	// For SCOPE_SHARE: what the node knows itself of these actors, 16 bytes each and at most 10,000.
+	// For SCOPE_SHARE: the actors whose local state the node reports, 16 bytes each and at most 10,000.
 	ActorIds [][]byte `protobuf:"bytes,8,rep,name=actor_ids,json=actorIds,proto3" json:"actor_ids,omitempty"`
 	// Whether the actor that was created last comes first.
 	NewestFirst   bool `protobuf:"varint,9,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
@@ -2682,9 +2686,9 @@ func (x *ListActorsResponse) GetCoverage() *Coverage {
 // ObjectHolder is a process that holds an object.
 type ObjectHolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The process.
+	// The process id.
 	Pid int32 `protobuf:"varint,1,opt,name=pid,proto3" json:"pid,omitempty"`
-	// Whether it is a worker; else it is a driver.
+	// Whether it is a worker. Otherwise it is a driver.
 	Worker bool `protobuf:"varint,2,opt,name=worker,proto3" json:"worker,omitempty"`
 	// How many holds it has.
 	Holds uint32 `protobuf:"varint,3,opt,name=holds,proto3" json:"holds,omitempty"`
@@ -2765,13 +2769,13 @@ type ObjectInfo struct {
 	SizeBytes uint64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Whether the value is in the object store. Otherwise it is inline, in the node's memory.
 	Stored bool `protobuf:"varint,5,opt,name=stored,proto3" json:"stored,omitempty"`
-	// Mappings of it in readers, for a stored one.
+	// For a stored object: the number of mappings that readers have of it.
 	Pins uint64 `protobuf:"varint,6,opt,name=pins,proto3" json:"pins,omitempty"`
 	// The processes that hold it; at most 100.
 	Holders []*ObjectHolder `protobuf:"bytes,7,rep,name=holders,proto3" json:"holders,omitempty"`
 	// Holds of the node itself: for tasks that need or produce the object, and for values that contain it.
 	InternalHolds uint32 `protobuf:"varint,8,opt,name=internal_holds,json=internalHolds,proto3" json:"internal_holds,omitempty"`
-	// Where it was submitted or put, "file:line"; empty when the client does not say.
+	// Where it was submitted or put, "file:line"; empty when the client does not report it.
 	CallSite string `protobuf:"bytes,9,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// The function that produces it; empty for a value that was put.
 	Function string `protobuf:"bytes,10,opt,name=function,proto3" json:"function,omitempty"`
@@ -2917,11 +2921,11 @@ type ListObjectsRequest struct {
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Only objects of at least this length.
 	MinSizeBytes uint64 `protobuf:"varint,4,opt,name=min_size_bytes,json=minSizeBytes,proto3" json:"min_size_bytes,omitempty"`
-	// The object with this id, 20 bytes, and no other; empty for all.
+	// Only the object with this id, 20 bytes; empty for all.
 	ObjectId []byte `protobuf:"bytes,5,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
 	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Whose objects.
+	// The nodes whose objects are requested.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// With object_id: asks which nodes in the scope have a copy of the value. The other filters are ignored.
 	Copies        bool `protobuf:"varint,8,opt,name=copies,proto3" json:"copies,omitempty"`
@@ -3336,7 +3340,7 @@ type ListJobsRequest struct {
 	PageToken []byte `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// The nodes whose work is counted. With SCOPE_CLUSTER, each job's counts are summed over all nodes.
 	Scope Scope `protobuf:"varint,4,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	// The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+	// Only the job with this id, 16 bytes; empty for all. Older nodes ignore it.
 	JobId []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Whether to leave out the jobs that Mobula runs for itself. Older nodes ignore it.
 	HideInternal  bool `protobuf:"varint,10,opt,name=hide_internal,json=hideInternal,proto3" json:"hide_internal,omitempty"`
@@ -3505,7 +3509,7 @@ type WorkerInfo struct {
 	WorkerId []byte `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// The job whose tasks it runs, 16 bytes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The process; 0 before it is known.
+	// The process id; 0 before it is known.
 	Pid int32 `protobuf:"varint,3,opt,name=pid,proto3" json:"pid,omitempty"`
 	// Its state.
 	State WorkerState `protobuf:"varint,4,opt,name=state,proto3,enum=mobula.v1.WorkerState" json:"state,omitempty"`
@@ -3513,15 +3517,15 @@ type WorkerInfo struct {
 	Language Language `protobuf:"varint,5,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
 	// Whether its tasks share the process.
 	Isolation Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=mobula.v1.Isolation" json:"isolation,omitempty"`
-	// Tasks that it has.
+	// The number of tasks that are assigned to it.
 	Tasks uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
-	// Actors that live in it.
+	// The number of actors that it hosts.
 	Actors uint32 `protobuf:"varint,8,opt,name=actors,proto3" json:"actors,omitempty"`
 	// When it was started, Unix time in nanoseconds.
 	StartedUnixNs int64 `protobuf:"varint,9,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
-	// When it ended; 0 while it lives.
+	// When it exited; 0 while it is alive.
 	EndedUnixNs int64 `protobuf:"varint,10,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
-	// Why it exited, in words; at most 1,000 characters.
+	// Why it exited, as readable text; at most 1,000 characters.
 	Exit string `protobuf:"bytes,11,opt,name=exit,proto3" json:"exit,omitempty"`
 	// The kind of exit.
 	ExitType ExitType `protobuf:"varint,12,opt,name=exit_type,json=exitType,proto3,enum=mobula.v1.ExitType" json:"exit_type,omitempty"`
@@ -3661,11 +3665,11 @@ type ListWorkersRequest struct {
 	State WorkerState `protobuf:"varint,2,opt,name=state,proto3,enum=mobula.v1.WorkerState" json:"state,omitempty"`
 	// Only workers of this job, 16 bytes; empty for all.
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The worker with this id, 16 bytes, and no other; empty for all.
+	// Only the worker with this id, 16 bytes; empty for all.
 	WorkerId []byte `protobuf:"bytes,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,5,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Whose workers.
+	// The nodes whose workers are requested.
 	Scope         Scope `protobuf:"varint,6,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3900,7 +3904,7 @@ type ListPlacementGroupsRequest struct {
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Whose groups.
+	// The nodes whose groups are requested.
 	Scope Scope `protobuf:"varint,5,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only this group, 16 bytes; empty for all. Older nodes ignore it.
 	PlacementGroupId []byte `protobuf:"bytes,6,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
@@ -4062,9 +4066,10 @@ type RuntimeEnvInfo struct {
 	RuntimeEnv string `protobuf:"bytes,2,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
 	// Its state.
 	State RuntimeEnvState `protobuf:"varint,3,opt,name=state,proto3,enum=mobula.v1.RuntimeEnvState" json:"state,omitempty"`
-	// How long it took to set it up, or to fail, in nanoseconds; 0 when there was nothing to do, or nothing has been done.
+	// How long the setup took until it succeeded or failed, in nanoseconds; 0 if no setup was needed, or none has been
+	// done yet.
 	SetupNs int64 `protobuf:"varint,4,opt,name=setup_ns,json=setupNs,proto3" json:"setup_ns,omitempty"`
-	// Workers that have it.
+	// The number of workers that use it.
 	Workers uint32 `protobuf:"varint,5,opt,name=workers,proto3" json:"workers,omitempty"`
 	// Why it failed.
 	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
@@ -4158,7 +4163,7 @@ type ListRuntimeEnvsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whose runtime environments.
+	// The nodes whose runtime environments are requested.
 	Scope         Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4275,7 +4280,7 @@ func (x *ListRuntimeEnvsResponse) GetCoverage() *Coverage {
 // EventInfo is something that has happened.
 type EventInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// When, Unix time in nanoseconds.
+	// When it happened, Unix time in nanoseconds.
 	UnixNs int64 `protobuf:"varint,1,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
 	// What it is about.
 	Source EventSource `protobuf:"varint,2,opt,name=source,proto3,enum=mobula.v1.EventSource" json:"source,omitempty"`
@@ -4283,11 +4288,11 @@ type EventInfo struct {
 	Severity EventSeverity `protobuf:"varint,3,opt,name=severity,proto3,enum=mobula.v1.EventSeverity" json:"severity,omitempty"`
 	// The node, job, worker, actor or task, 16 bytes.
 	Id []byte `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
-	// What happened, in words; at most 1,000 characters.
+	// What happened, as readable text; at most 1,000 characters.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// The job, 16 bytes; empty for a node's.
+	// The job, 16 bytes; empty for an event of a node.
 	JobId []byte `protobuf:"bytes,6,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The process; 0 when there is none.
+	// The process id; 0 when there is none.
 	Pid int32 `protobuf:"varint,7,opt,name=pid,proto3" json:"pid,omitempty"`
 	// The node where it happened, 16 bytes; empty when that is not known.
 	NodeId []byte `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -4395,7 +4400,7 @@ type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whose events.
+	// The nodes whose events are requested.
 	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only events after this time, Unix time in nanoseconds; 0 for all. To follow the events, pass a time some seconds before the newest
 	// event that you have, because clocks differ and records arrive late. Then drop the events whose unix_ns and id you have.
@@ -4537,7 +4542,7 @@ func (x *ListEventsResponse) GetCoverage() *Coverage {
 	return nil
 }
 
-// LogFile is a file in a node's directory of logs.
+// LogFile is a file in a node's log directory.
 type LogFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name.
@@ -4633,7 +4638,7 @@ type ListLogsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only files whose names match this pattern, with * ? and [a-z]; empty for all.
 	Glob string `protobuf:"bytes,1,opt,name=glob,proto3" json:"glob,omitempty"`
-	// Whose logs. With SCOPE_CLUSTER the answer has at most 10,000 files.
+	// The nodes whose logs are requested. With SCOPE_CLUSTER the answer has at most 10,000 files.
 	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only the logs of this node, 16 bytes. If it is empty, scope applies.
 	NodeId        []byte `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -4751,7 +4756,8 @@ func (x *ListLogsResponse) GetCoverage() *Coverage {
 // only that task's lines. A pid together with a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
 type ReadLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A file that ListLogs lists. An old one, NAME.1, is read before NAME as one log, and can be named to read only it.
+	// A file that ListLogs lists. If there is a rotated file NAME.1, it is read before NAME, as part of the same log. To
+	// read only the rotated file, pass its name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A worker, 16 bytes.
 	WorkerId []byte `protobuf:"bytes,2,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
@@ -4759,11 +4765,11 @@ type ReadLogRequest struct {
 	ActorId []byte `protobuf:"bytes,3,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// A task, 16 bytes: what it printed in its latest attempt.
 	TaskId []byte `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// A worker's process.
+	// A worker's process id.
 	Pid int32 `protobuf:"varint,5,opt,name=pid,proto3" json:"pid,omitempty"`
-	// Which output of a worker.
+	// The worker's output stream to read.
 	Stream LogStream `protobuf:"varint,6,opt,name=stream,proto3,enum=mobula.v1.LogStream" json:"stream,omitempty"`
-	// Begin this many lines before the end, at most 1,000,000; not set: at offset.
+	// Begin this many lines before the end, at most 1,000,000. If it is not set, reading begins at offset.
 	Tail *uint32 `protobuf:"varint,7,opt,name=tail,proto3,oneof" json:"tail,omitempty"`
 	// Where to begin: 0, or next_offset from the previous response.
 	Offset int64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -4889,7 +4895,8 @@ type ReadLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The log's name, for the next request.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Whole lines, 256 KiB or a little more at most; they need not be UTF-8. Empty when there are none, or none yet.
+	// Whole lines, up to about 256 KiB, which may be slightly exceeded. They need not be UTF-8. It is empty if no lines
+	// are available now.
 	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	// Where the next part begins.
 	NextOffset int64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
@@ -4897,9 +4904,9 @@ type ReadLogResponse struct {
 	Inside bool `protobuf:"varint,4,opt,name=inside,proto3" json:"inside,omitempty"`
 	// Bytes after the offset that log rotation has dropped.
 	LostBytes int64 `protobuf:"varint,5,opt,name=lost_bytes,json=lostBytes,proto3" json:"lost_bytes,omitempty"`
-	// Whether there is nothing more at present.
+	// Whether the current end of the log was reached.
 	End bool `protobuf:"varint,6,opt,name=end,proto3" json:"end,omitempty"`
-	// Whether there may be more later.
+	// Whether the log may still grow.
 	Live bool `protobuf:"varint,7,opt,name=live,proto3" json:"live,omitempty"`
 	// The node that has the log, 16 bytes.
 	NodeId        []byte `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -5000,7 +5007,7 @@ type ExplainRequest struct {
 	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// With SCOPE_CLUSTER, the explanation continues on the nodes to which it leads.
 	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	// How many nodes have passed the question on, for SCOPE_CLUSTER; at 4 it goes no further.
+	// For SCOPE_CLUSTER: the number of nodes that have forwarded the request. At 4, the request is not forwarded again.
 	Hops          uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5060,7 +5067,7 @@ func (x *ExplainRequest) GetHops() uint32 {
 // ExplainResponse has the answer.
 type ExplainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Lines for a person.
+	// The explanation, as human-readable lines.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// The same lines as a tree, in depth-first order. Older nodes leave it empty.
 	Steps         []*ExplanationStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
@@ -5117,7 +5124,7 @@ type ExplanationStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The level in the tree, from 0.
 	Depth uint32 `protobuf:"varint,1,opt,name=depth,proto3" json:"depth,omitempty"`
-	// The line, for a person.
+	// The human-readable line.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Why its task waits.
 	Reason WaitReason `protobuf:"varint,3,opt,name=reason,proto3,enum=mobula.v1.WaitReason" json:"reason,omitempty"`
@@ -5279,7 +5286,7 @@ func (x *DrainRequest) GetForce() bool {
 // DrainResponse describes the remaining work of a draining node.
 type DrainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
+	// What it waits for, as readable text, such as "2 tasks"; empty if the node is shutting down.
 	Held          []string `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5325,7 +5332,7 @@ func (x *DrainResponse) GetHeld() []string {
 // ShutdownRequest asks a node to shut down.
 type ShutdownRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for the log; at most 256 bytes.
+	// The reason, for the log; at most 256 bytes.
 	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

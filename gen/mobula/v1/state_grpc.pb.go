@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: mobula/v1/state.proto
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
+// The state of a node, for the command line, the dashboard and tests. Nothing here is on the path of a task.
 
 package mobulav1
 
@@ -77,12 +77,14 @@ type NodeServiceClient interface {
 	ListRuntimeEnvs(ctx context.Context, in *ListRuntimeEnvsRequest, opts ...grpc.CallOption) (*ListRuntimeEnvsResponse, error)
 	// ListEvents lists the recent events of nodes, jobs, workers and actors, newest first.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
-	// ListLogs lists the files in the node's directory of logs, by name. It is FAILED_PRECONDITION when the node keeps none, like ReadLog.
+	// ListLogs lists the files in the node's log directory, sorted by name. If the node keeps no logs, ListLogs and
+	// ReadLog fail with FAILED_PRECONDITION.
 	ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error)
 	// ReadLog reads a part of a log. It fails with NOT_FOUND if there is no such log, worker, actor or task. It fails with FAILED_PRECONDITION
 	// if a task has not begun, or if its lines cannot be separated from those of other tasks.
 	ReadLog(ctx context.Context, in *ReadLogRequest, opts ...grpc.CallOption) (*ReadLogResponse, error)
-	// Explain says in words why a task, an actor or an object is not ready. It is NOT_FOUND when the node does not know it.
+	// Explain describes why a task, an actor or an object is not ready. It fails with NOT_FOUND if the node does not know
+	// the id.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
 	// Drain makes a node leave its cluster. The node accepts no new work, and shuts down when nothing on it is needed any more. The call returns
 	// immediately with the node's remaining work, and may be repeated. It fails with FAILED_PRECONDITION if the node cannot leave, such as the
@@ -308,12 +310,14 @@ type NodeServiceServer interface {
 	ListRuntimeEnvs(context.Context, *ListRuntimeEnvsRequest) (*ListRuntimeEnvsResponse, error)
 	// ListEvents lists the recent events of nodes, jobs, workers and actors, newest first.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
-	// ListLogs lists the files in the node's directory of logs, by name. It is FAILED_PRECONDITION when the node keeps none, like ReadLog.
+	// ListLogs lists the files in the node's log directory, sorted by name. If the node keeps no logs, ListLogs and
+	// ReadLog fail with FAILED_PRECONDITION.
 	ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error)
 	// ReadLog reads a part of a log. It fails with NOT_FOUND if there is no such log, worker, actor or task. It fails with FAILED_PRECONDITION
 	// if a task has not begun, or if its lines cannot be separated from those of other tasks.
 	ReadLog(context.Context, *ReadLogRequest) (*ReadLogResponse, error)
-	// Explain says in words why a task, an actor or an object is not ready. It is NOT_FOUND when the node does not know it.
+	// Explain describes why a task, an actor or an object is not ready. It fails with NOT_FOUND if the node does not know
+	// the id.
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
 	// Drain makes a node leave its cluster. The node accepts no new work, and shuts down when nothing on it is needed any more. The call returns
 	// immediately with the node's remaining work, and may be repeated. It fails with FAILED_PRECONDITION if the node cannot leave, such as the

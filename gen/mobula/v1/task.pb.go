@@ -84,11 +84,11 @@ func (Language) EnumDescriptor() ([]byte, []int) {
 type Isolation int32
 
 const (
-	// The language's default: shared for Go, a process of its own for Python.
+	// The language's default. Go tasks share a process. Python and TypeScript tasks each have their own process.
 	Isolation_ISOLATION_UNSPECIFIED Isolation = 0
-	// With other tasks of the job.
+	// The process is shared with other tasks of the job.
 	Isolation_ISOLATION_SHARED Isolation = 1
-	// A process that runs nothing else meanwhile.
+	// The process runs nothing else at the same time.
 	Isolation_ISOLATION_PROCESS Isolation = 2
 )
 
@@ -139,9 +139,9 @@ type Lifetime int32
 const (
 	// The default: the actor stops when no handle remains or its job finishes.
 	Lifetime_LIFETIME_UNSPECIFIED Lifetime = 0
-	// The default, said explicitly.
+	// The same as the default, but set explicitly.
 	Lifetime_LIFETIME_NON_DETACHED Lifetime = 1
-	// The actor lives until it is killed, exits, or the cluster ends.
+	// The actor runs until it is killed, it exits, or the cluster shuts down.
 	Lifetime_LIFETIME_DETACHED Lifetime = 2
 )
 
@@ -246,7 +246,7 @@ func (TemplateKind) EnumDescriptor() ([]byte, []int) {
 // SchedulingStrategy says where a task or an actor may run.
 type SchedulingStrategy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The strategy; none is the default hybrid policy.
+	// The strategy. If none is set, the default hybrid policy applies.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -368,73 +368,74 @@ func (*SchedulingStrategy_NodeLabels_) isSchedulingStrategy_Kind() {}
 // resources are fixed-point: 10,000 units are one CPU, one GPU or one unit of a custom resource. Memory is in bytes.
 type Options struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// CPUs; default 1 for a task, 1 to place and 0 to run for an actor.
+	// CPUs. The default for a task is 1. By default, an actor needs 1 to be placed, and holds 0 while it runs.
 	NumCpus *int64 `protobuf:"varint,1,opt,name=num_cpus,json=numCpus,proto3,oneof" json:"num_cpus,omitempty"`
-	// GPUs; default 0; fractions only below one.
+	// GPUs; default 0. An amount above one GPU must be a whole number of GPUs.
 	NumGpus *int64 `protobuf:"varint,2,opt,name=num_gpus,json=numGpus,proto3,oneof" json:"num_gpus,omitempty"`
 	// Memory in bytes, for scheduling.
 	Memory *int64 `protobuf:"varint,3,opt,name=memory,proto3,oneof" json:"memory,omitempty"`
-	// Custom resources, name to units.
+	// Custom resources, as units by resource name.
 	Resources map[string]int64 `protobuf:"bytes,4,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Type of accelerator that the node must have.
 	AcceleratorType string `protobuf:"bytes,5,opt,name=accelerator_type,json=acceleratorType,proto3" json:"accelerator_type,omitempty"`
 	// Label conditions on the node.
 	LabelSelector map[string]string `protobuf:"bytes,6,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Softer alternatives to label_selector, tried in order, as label expressions.
+	// Alternatives to label_selector, as label expressions. They are tried in order.
 	FallbackStrategy []string `protobuf:"bytes,7,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
 	// Where to run.
 	SchedulingStrategy *SchedulingStrategy `protobuf:"bytes,8,opt,name=scheduling_strategy,json=schedulingStrategy,proto3" json:"scheduling_strategy,omitempty"`
-	// Number of results; default as the function declares.
+	// The number of results. The default is the number that the function declares.
 	NumReturns *int32 `protobuf:"varint,9,opt,name=num_returns,json=numReturns,proto3,oneof" json:"num_returns,omitempty"`
 	// Whether results are a stream.
 	Streaming bool `protobuf:"varint,10,opt,name=streaming,proto3" json:"streaming,omitempty"`
-	// Unread items at which the producer of a stream pauses; 0 is off.
+	// The number of unread items at which the producer of a stream pauses; 0 means no limit.
 	GeneratorBackpressure int32 `protobuf:"varint,11,opt,name=generator_backpressure,json=generatorBackpressure,proto3" json:"generator_backpressure,omitempty"`
 	// Retries after system failures; default 3; -1 means no limit.
 	MaxRetries *int32 `protobuf:"varint,12,opt,name=max_retries,json=maxRetries,proto3,oneof" json:"max_retries,omitempty"`
 	// Whether errors of the user's function are retried too.
 	RetryExceptions bool `protobuf:"varint,13,opt,name=retry_exceptions,json=retryExceptions,proto3" json:"retry_exceptions,omitempty"`
-	// Registered error names to which retry_exceptions is limited; empty is any.
+	// Registered error names to which retry_exceptions is limited. If it is empty, all errors are retried.
 	RetryExceptionNames []string `protobuf:"bytes,14,rep,name=retry_exception_names,json=retryExceptionNames,proto3" json:"retry_exception_names,omitempty"`
-	// Runs after which the worker exits; 0 without limit.
+	// The number of calls after which the worker exits; 0 means no limit.
 	MaxCalls int32 `protobuf:"varint,15,opt,name=max_calls,json=maxCalls,proto3" json:"max_calls,omitempty"`
 	// Restarts of an actor; default 0; -1 means no limit.
 	MaxRestarts *int32 `protobuf:"varint,16,opt,name=max_restarts,json=maxRestarts,proto3,oneof" json:"max_restarts,omitempty"`
-	// Retries of an actor's method; default 0, at most once; -1 means no limit.
+	// Retries of an actor's method; -1 means no limit. The default is 0, so a call runs at most once.
 	MaxTaskRetries *int32 `protobuf:"varint,17,opt,name=max_task_retries,json=maxTaskRetries,proto3,oneof" json:"max_task_retries,omitempty"`
-	// Calls that may be pending at an actor; default -1: limited only by the job's budget.
+	// The maximum number of pending calls of an actor. With the default of -1, only the job's budget limits them.
 	MaxPendingCalls *int32 `protobuf:"varint,18,opt,name=max_pending_calls,json=maxPendingCalls,proto3,oneof" json:"max_pending_calls,omitempty"`
 	// Calls that an actor runs at the same time; default 1.
 	MaxConcurrency int32 `protobuf:"varint,19,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
 	// Concurrency groups, name to limit.
 	ConcurrencyGroups map[string]int32 `protobuf:"bytes,20,rep,name=concurrency_groups,json=concurrencyGroups,proto3" json:"concurrency_groups,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The group of a method.
+	// The concurrency group of a method.
 	ConcurrencyGroup string `protobuf:"bytes,21,opt,name=concurrency_group,json=concurrencyGroup,proto3" json:"concurrency_group,omitempty"`
 	// Whether calls may run before earlier ones whose arguments are not ready.
 	AllowOutOfOrderExecution bool `protobuf:"varint,22,opt,name=allow_out_of_order_execution,json=allowOutOfOrderExecution,proto3" json:"allow_out_of_order_execution,omitempty"`
 	// How long an actor lives.
 	Lifetime Lifetime `protobuf:"varint,23,opt,name=lifetime,proto3,enum=mobula.v1.Lifetime" json:"lifetime,omitempty"`
-	// Name of the actor, or a label of the task for people; at most 256 bytes.
+	// Name of the actor, or the display name of the task; at most 256 bytes.
 	Name string `protobuf:"bytes,24,opt,name=name,proto3" json:"name,omitempty"`
-	// Namespace of the name; default that of the job.
+	// Namespace of the name. The default is the job's namespace.
 	Namespace string `protobuf:"bytes,25,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Whether an existing actor of that name is used.
 	GetIfExists bool `protobuf:"varint,26,opt,name=get_if_exists,json=getIfExists,proto3" json:"get_if_exists,omitempty"`
-	// Environment of the worker process.
+	// Environment variables of the worker process.
 	Env map[string]string `protobuf:"bytes,27,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Runtime environment, JSON, as the language's client defines it.
 	RuntimeEnv string `protobuf:"bytes,28,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
 	// Whether the process is shared.
 	Isolation Isolation `protobuf:"varint,29,opt,name=isolation,proto3,enum=mobula.v1.Isolation" json:"isolation,omitempty"`
-	// Labels for people and queries; at most 64 of 256 bytes.
+	// Labels for display and queries; at most 64. Each name and each value has at most 256 bytes.
 	Labels map[string]string `protobuf:"bytes,30,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether the task is left out of the history.
 	NoTaskEvents bool `protobuf:"varint,31,opt,name=no_task_events,json=noTaskEvents,proto3" json:"no_task_events,omitempty"`
-	// Whether tensors go by a device transport.
+	// Whether tensors are sent directly between devices. The node refuses this option.
 	TensorTransport bool `protobuf:"varint,32,opt,name=tensor_transport,json=tensorTransport,proto3" json:"tensor_transport,omitempty"`
 	// Object store memory; deprecated in Ray, and refused by the node.
 	ObjectStoreMemory int64 `protobuf:"varint,33,opt,name=object_store_memory,json=objectStoreMemory,proto3" json:"object_store_memory,omitempty"`
-	// Priority among the tasks and actors of the same job, from -9 to 9; default 0. Higher starts first. See Welcome.priorities.
+	// Priority among the tasks and actors of the same job, from -9 to 9; default 0. A higher priority starts first. See
+	// Welcome.priorities.
 	Priority *int32 `protobuf:"zigzag32,34,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
 	// How long one attempt of a function may run, in nanoseconds; 0 means no limit. The node then kills the attempt's process. The attempt is
 	// retried like one that has raised an error with the registered name "mobula.TimeLimitExceeded". See Welcome.time_options.
@@ -730,15 +731,15 @@ func (x *Options) GetRetryDelayNs() int64 {
 // Template is everything that is the same for many calls; a client registers it once per session under a number of its choice.
 type Template struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number, chosen by the sender, from 1, dense; at most 65,535.
+	// The number, which the sender chooses. Numbers start at 1, have no gaps, and are at most 65,535.
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Its kind.
 	Kind TemplateKind `protobuf:"varint,2,opt,name=kind,proto3,enum=mobula.v1.TemplateKind" json:"kind,omitempty"`
 	// "import/path.Function", "import/path.Type" or "import/path.Type.Method"; at most 256 bytes.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// Language that serves it.
+	// The language of the workers that run it.
 	Language Language `protobuf:"varint,4,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
-	// Fingerprint of the signature; 0 is unchecked.
+	// Fingerprint of the signature. If it is 0, it is not checked.
 	Fingerprint uint64 `protobuf:"varint,5,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// Number of results.
 	NumReturns uint32 `protobuf:"varint,6,opt,name=num_returns,json=numReturns,proto3" json:"num_returns,omitempty"`
@@ -746,23 +747,27 @@ type Template struct {
 	Options *Options `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
 	// Class of the actor that is created or called, "import/path.Type"; empty for a function.
 	Class string `protobuf:"bytes,8,opt,name=class,proto3" json:"class,omitempty"`
-	// Object whose value is the code of the function or class, 20 bytes, for a language that ships code by value: a worker gets it when it
-	// first needs it, and the node holds it for as long as the template can be used. Empty when name says where the code is.
+	// For a language that sends code by value: the object that contains the code of the function or class, 20 bytes. A
+	// worker fetches the object when it first needs the code. The node holds the object for as long as the template can
+	// be used. It is empty if `name` locates the code.
 	Definition []byte `protobuf:"bytes,9,opt,name=definition,proto3" json:"definition,omitempty"`
 	// Whether results must be readable in every language. A result that only the function's own language can read is then an error.
 	Portable bool `protobuf:"varint,10,opt,name=portable,proto3" json:"portable,omitempty"`
-	// What a client that finds an actor by its name must know of its class, as the language defines it; at most 64 KiB, not read by the node.
+	// A description of the class, for a client that looks up the actor by its name; at most 64 KiB. Each language defines
+	// the format, and the node does not read it.
 	Description []byte `protobuf:"bytes,11,opt,name=description,proto3" json:"description,omitempty"`
-	// Program that serves the function or class, an absolute path, when the language is Go and the driver is not such a program itself.
+	// The absolute path of the Go program that serves the function or class. It is set if the language is Go and the
+	// driver is not such a program itself.
 	Executable string `protobuf:"bytes,12,opt,name=executable,proto3" json:"executable,omitempty"`
-	// The signature that the caller expects, in the format of internal/contract: the function's line and those of the types that it mentions.
-	// The worker refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
+	// The signature that the caller expects, in the format of internal/contract: the function's line and those of the
+	// types that it mentions. The worker refuses calls that cannot work. If it is empty, calls are not checked. The
+	// function "<connect>" has the lines of its whole module.
 	Contract string `protobuf:"bytes,13,opt,name=contract,proto3" json:"contract,omitempty"`
-	// Slow Python packages that the code needs, in the order of their import; at most 16. Its workers wait for a zygote that has imported them.
-	// A node may ignore the list.
+	// Python packages that the code needs and that are slow to import, in the order of their import; at most 16. Its
+	// workers wait for a zygote that has imported them. A node may ignore the list.
 	Imports []string `protobuf:"bytes,14,rep,name=imports,proto3" json:"imports,omitempty"`
-	// For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest differs although the same
-	// method has computed it, the caller is warned. Empty is unknown.
+	// For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest
+	// differs although the same method has computed it, the caller is warned. It is empty if the digest is not known.
 	CodeDigest    string `protobuf:"bytes,30,opt,name=code_digest,json=codeDigest,proto3" json:"code_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1091,9 +1096,9 @@ type SchedulingStrategy_PlacementGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The group, 16 bytes.
 	PlacementGroupId []byte `protobuf:"bytes,1,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
-	// The bundle, or -1 for any with room.
+	// The index of the bundle, or -1 for any bundle with free capacity.
 	BundleIndex int32 `protobuf:"varint,2,opt,name=bundle_index,json=bundleIndex,proto3" json:"bundle_index,omitempty"`
-	// Whether tasks that this one submits run in the group too.
+	// Whether child tasks run in the group too.
 	CaptureChildTasks bool `protobuf:"varint,3,opt,name=capture_child_tasks,json=captureChildTasks,proto3" json:"capture_child_tasks,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache

@@ -80,7 +80,7 @@ func (ValueFormat) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_value_proto_rawDescGZIP(), []int{0}
 }
 
-// ErrorKind is what happened, as a program branches on it.
+// ErrorKind classifies an error. Programs branch on it.
 type ErrorKind int32
 
 const (
@@ -102,7 +102,7 @@ const (
 	ErrorKind_ERROR_KIND_UNSCHEDULABLE ErrorKind = 7
 	// A limit on queued work was reached.
 	ErrorKind_ERROR_KIND_QUEUE_FULL ErrorKind = 8
-	// The object store cannot hold the object, now or ever, as the message says.
+	// The object does not fit into the object store. The message says whether that is temporary or permanent.
 	ErrorKind_ERROR_KIND_STORE_FULL ErrorKind = 9
 	// The value was lost and cannot be reconstructed.
 	ErrorKind_ERROR_KIND_OBJECT_LOST ErrorKind = 10
@@ -116,13 +116,13 @@ const (
 	ErrorKind_ERROR_KIND_ALREADY_EXISTS ErrorKind = 14
 	// The program's stubs do not match the functions that are served.
 	ErrorKind_ERROR_KIND_STALE_STUBS ErrorKind = 15
-	// A value cannot be sent, or cannot be read as the wanted type.
+	// A value cannot be sent, or cannot be read as the requested type.
 	ErrorKind_ERROR_KIND_BAD_VALUE ErrorKind = 16
 	// The disk is full.
 	ErrorKind_ERROR_KIND_OUT_OF_DISK ErrorKind = 17
 	// A bug in the runtime itself: please report it.
 	ErrorKind_ERROR_KIND_INTERNAL ErrorKind = 18
-	// A worker process could not be started, or did not take over.
+	// A worker process could not be started, or did not begin to act as a worker.
 	ErrorKind_ERROR_KIND_WORKER_START ErrorKind = 19
 	// The caller exceeded max_pending_calls of an actor.
 	ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT ErrorKind = 20
@@ -130,7 +130,7 @@ const (
 	ErrorKind_ERROR_KIND_PERMISSION_DENIED ErrorKind = 21
 	// The service cannot answer now; try again.
 	ErrorKind_ERROR_KIND_UNAVAILABLE ErrorKind = 22
-	// The job or session ended before the work did.
+	// The job or session ended before the work finished.
 	ErrorKind_ERROR_KIND_SESSION_CLOSED ErrorKind = 23
 	// The process was killed because its machine or container ran out of memory.
 	ErrorKind_ERROR_KIND_OUT_OF_MEMORY ErrorKind = 24
@@ -237,7 +237,7 @@ func (ErrorKind) EnumDescriptor() ([]byte, []int) {
 type ErrorReason int32
 
 const (
-	// Not set: there is no more to say than the kind, or the sender is older than this field.
+	// Not set: the kind needs no further reason, or the sender is older than this field.
 	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
 	// The task did not run because an argument failed. The argument's error is the cause, and gives this error its kind.
 	ErrorReason_ERROR_REASON_ARGUMENT_FAILED ErrorReason = 1
@@ -375,7 +375,7 @@ func (Execution) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_value_proto_rawDescGZIP(), []int{3}
 }
 
-// Block is a place in a shared-memory segment.
+// Block is a range of bytes in a shared-memory segment.
 type Block struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the segment on its node; never used twice within an epoch of a node.
@@ -457,14 +457,14 @@ type Value struct {
 	Meta []byte `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
 	// Inline buffers, in the order in which the metadata numbers them.
 	Buffers [][]byte `protobuf:"bytes,3,rep,name=buffers,proto3" json:"buffers,omitempty"`
-	// The ids of all refs inside the value, 20 bytes each, one after the other, in the order in which the metadata numbers them.
+	// The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
 	Refs []byte `protobuf:"bytes,4,opt,name=refs,proto3" json:"refs,omitempty"`
 	// The value's location if it is not inline: the stored layout of docs/internals/values.md.
 	Block *Block `protobuf:"bytes,5,opt,name=block,proto3" json:"block,omitempty"`
 	// Between nodes: the length of the stored layout, which the receiver fetches by the object's id.
 	AwayBytes uint64 `protobuf:"varint,6,opt,name=away_bytes,json=awayBytes,proto3" json:"away_bytes,omitempty"`
-	// With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A reconstructed value has
-	// another stamp than the lost one.
+	// With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+	// reconstructed value has a different stamp from the lost value.
 	AwayStamp uint32 `protobuf:"varint,7,opt,name=away_stamp,json=awayStamp,proto3" json:"away_stamp,omitempty"`
 	// With away_stamp: whether the bytes are in the sender's object store.
 	AwayAtSender  bool `protobuf:"varint,8,opt,name=away_at_sender,json=awayAtSender,proto3" json:"away_at_sender,omitempty"`
@@ -563,15 +563,17 @@ type ErrorLink struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The error's own text.
 	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
-	// The language's name of its type, for people ("*fs.PathError").
+	// The name of its type in its language, for display, such as "*fs.PathError".
 	TypeName string `protobuf:"bytes,2,opt,name=type_name,json=typeName,proto3" json:"type_name,omitempty"`
 	// The name under which the type or the sentinel is registered; empty if it is not.
 	Registered string `protobuf:"bytes,3,opt,name=registered,proto3" json:"registered,omitempty"`
 	// The fields of an error as an encoded value, when they can be sent; empty for a sentinel.
 	Payload *Value `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
-	// How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a linear list.
+	// The number of its direct causes. They are the next links, and each is followed by its own causes. If the number is
+	// 0 in all links, the chain is a linear list.
 	Causes uint32 `protobuf:"varint,5,opt,name=causes,proto3" json:"causes,omitempty"`
-	// The type with its import path ("*io/fs.PathError"), by which processes of one program know it; empty when it has no name.
+	// The type with its import path ("*io/fs.PathError"), by which processes of one program identify it; empty if the
+	// type has no name.
 	TypePath string `protobuf:"bytes,6,opt,name=type_path,json=typePath,proto3" json:"type_path,omitempty"`
 	// The offset of a package-level error in its program's data, by which processes of the same program identify it; 0 for other errors.
 	Place         int64 `protobuf:"zigzag64,7,opt,name=place,proto3" json:"place,omitempty"`
@@ -658,12 +660,13 @@ func (x *ErrorLink) GetPlace() int64 {
 	return 0
 }
 
-// ErrorValue is an error as data: what happened, where, why, whether the work may have run, what to do.
+// ErrorValue is an error as data. It says what happened, where and why, whether the work may have run, and what the
+// user can do.
 type ErrorValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What happened.
 	Kind ErrorKind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.ErrorKind" json:"kind,omitempty"`
-	// One sentence that a person understands; at most 64 KiB.
+	// One human-readable sentence; at most 64 KiB.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// Whether the work may have happened.
 	Execution Execution `protobuf:"varint,3,opt,name=execution,proto3,enum=mobula.v1.Execution" json:"execution,omitempty"`
@@ -681,11 +684,11 @@ type ErrorValue struct {
 	Stack string `protobuf:"bytes,9,opt,name=stack,proto3" json:"stack,omitempty"`
 	// The user's error and its causes, outermost first; at most 32.
 	Chain []*ErrorLink `protobuf:"bytes,10,rep,name=chain,proto3" json:"chain,omitempty"`
-	// What to do about it, for a person.
+	// Advice on what the user can do about the error.
 	Hint string `protobuf:"bytes,11,opt,name=hint,proto3" json:"hint,omitempty"`
 	// Where the work was submitted, "file:line".
 	CallSite string `protobuf:"bytes,12,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
-	// The error that led to this one (an argument's failure, the death of an actor's constructor).
+	// The error that caused this error, such as the failure of an argument or of an actor's constructor.
 	Cause *ErrorValue `protobuf:"bytes,13,opt,name=cause,proto3" json:"cause,omitempty"`
 	// Why it happened. A client treats a reason that it does not know as not set.
 	Reason ErrorReason `protobuf:"varint,14,opt,name=reason,proto3,enum=mobula.v1.ErrorReason" json:"reason,omitempty"`

@@ -70,10 +70,10 @@ func (x *ProbeRequest) GetEpoch() uint64 {
 	return 0
 }
 
-// ProbeResponse answers it.
+// ProbeResponse answers ProbeRequest.
 type ProbeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether it knows a leader of shard 0, which decides which nodes are alive.
+	// Whether the server knows a leader of shard 0, which decides which nodes are alive.
 	Led bool `protobuf:"varint,1,opt,name=led,proto3" json:"led,omitempty"`
 	// Addresses of the servers.
 	Servers []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -192,7 +192,7 @@ func (x *DialBackRequest) GetAddress() string {
 // DialBackResponse has the result.
 type DialBackResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why the server has not reached the caller there; empty if it has.
+	// Why the server could not reach the caller at that address; empty if the connection succeeded.
 	Failure       string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -281,12 +281,12 @@ func (x *EnlistRequest) GetSecret() []byte {
 	return nil
 }
 
-// EnlistResponse has what all servers share.
+// EnlistResponse has the credentials and addresses that all servers share.
 type EnlistResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Key and certificate of the cluster's authority, in PEM.
+	// Key and certificate of the cluster's certificate authority, in PEM.
 	Authority []byte `protobuf:"bytes,1,opt,name=authority,proto3" json:"authority,omitempty"`
-	// The token that the cluster was founded with.
+	// The token that was created with the cluster.
 	FirstToken string `protobuf:"bytes,2,opt,name=first_token,json=firstToken,proto3" json:"first_token,omitempty"`
 	// Addresses of the servers.
 	Servers       []string `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -348,9 +348,9 @@ func (x *EnlistResponse) GetServers() []string {
 // TokenInfo describes a join token.
 type TokenInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name: "first" for the one that the cluster was founded with, else 12 hexadecimal digits.
+	// The token's id: "first" for the token that was created with the cluster, and otherwise 12 hexadecimal digits.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// When it expires, Unix time in nanoseconds; 0 is never.
+	// When it expires, Unix time in nanoseconds; 0 means never.
 	ExpiresUnixNs int64 `protobuf:"varint,2,opt,name=expires_unix_ns,json=expiresUnixNs,proto3" json:"expires_unix_ns,omitempty"`
 	// Whether servers may join with it, too.
 	Control       bool `protobuf:"varint,3,opt,name=control,proto3" json:"control,omitempty"`
@@ -412,7 +412,7 @@ func (x *TokenInfo) GetControl() bool {
 // CreateTokenRequest describes a new token.
 type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For how long it is valid, in nanoseconds: above zero, and at most ten years.
+	// How long the token is valid, in nanoseconds. It must be positive, and at most ten years.
 	LifetimeNs int64 `protobuf:"varint,1,opt,name=lifetime_ns,json=lifetimeNs,proto3" json:"lifetime_ns,omitempty"`
 	// Whether servers may join with it, too.
 	Control       bool `protobuf:"varint,2,opt,name=control,proto3" json:"control,omitempty"`
@@ -657,7 +657,7 @@ func (x *RevokeTokenRequest) GetId() string {
 	return ""
 }
 
-// RevokeTokenResponse says that it is revoked.
+// RevokeTokenResponse confirms that the token is revoked.
 type RevokeTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -40,13 +40,14 @@ type AccessServiceClient interface {
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
 	// DialBack connects to the calling node, to check that other nodes can reach it. Older servers answer UNIMPLEMENTED.
 	DialBack(ctx context.Context, in *DialBackRequest, opts ...grpc.CallOption) (*DialBackResponse, error)
-	// Enlist gives a node that has joined what it needs to be a server. PERMISSION_DENIED: its token is for members only.
+	// Enlist gives a node that has joined the credentials that it needs to become a server. It fails with
+	// PERMISSION_DENIED if the node's token is for members only.
 	Enlist(ctx context.Context, in *EnlistRequest, opts ...grpc.CallOption) (*EnlistResponse, error)
 	// CreateToken creates a join token that expires. It fails with RESOURCE_EXHAUSTED if 1,000 tokens are still valid.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	// ListTokens lists the join tokens that are valid, without their secrets.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
-	// RevokeToken makes a join token invalid. Nodes that have joined with it stay.
+	// RevokeToken makes a join token invalid. Nodes that have joined with it remain in the cluster.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 }
 
@@ -128,13 +129,14 @@ type AccessServiceServer interface {
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
 	// DialBack connects to the calling node, to check that other nodes can reach it. Older servers answer UNIMPLEMENTED.
 	DialBack(context.Context, *DialBackRequest) (*DialBackResponse, error)
-	// Enlist gives a node that has joined what it needs to be a server. PERMISSION_DENIED: its token is for members only.
+	// Enlist gives a node that has joined the credentials that it needs to become a server. It fails with
+	// PERMISSION_DENIED if the node's token is for members only.
 	Enlist(context.Context, *EnlistRequest) (*EnlistResponse, error)
 	// CreateToken creates a join token that expires. It fails with RESOURCE_EXHAUSTED if 1,000 tokens are still valid.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	// ListTokens lists the join tokens that are valid, without their secrets.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
-	// RevokeToken makes a join token invalid. Nodes that have joined with it stay.
+	// RevokeToken makes a join token invalid. Nodes that have joined with it remain in the cluster.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }

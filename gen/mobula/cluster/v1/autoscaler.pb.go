@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/cluster/v1/autoscaler.proto
 
-// What an autoscaler keeps in its cluster.
+// The state that an autoscaler stores in its cluster.
 
 package clusterv1
 
@@ -30,7 +30,8 @@ type ResourceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The version of the stored form, which is 1. Callers need not set it.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// What must fit into the total resources of the nodes; at most 1,000. Only resources, count and label_selector are read.
+	// The bundles that must fit into the total resources of the nodes; at most 1,000. Only resources, count and
+	// label_selector are read.
 	Bundles       []*v1.Demand `protobuf:"bytes,2,rep,name=bundles,proto3" json:"bundles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -150,13 +151,13 @@ type NodeGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name, which is the label "ray.io/node-group" of its nodes.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What each node has, name to units; memory in bytes.
+	// The resources of each node, as units by resource name. Memory is in bytes.
 	Resources map[string]int64 `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The labels of each node.
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The least number of nodes.
+	// The minimum number of nodes.
 	Min uint32 `protobuf:"varint,4,opt,name=min,proto3" json:"min,omitempty"`
-	// The greatest number of nodes.
+	// The maximum number of nodes.
 	Max uint32 `protobuf:"varint,5,opt,name=max,proto3" json:"max,omitempty"`
 	// Why its launches are paused; empty if they are not.
 	Failure       string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -331,7 +332,7 @@ func (*ReportAutoscalerResponse) Descriptor() ([]byte, []int) {
 // SetResourceRequestRequest has the new request.
 type SetResourceRequestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The request. One without bundles withdraws the previous request.
+	// The request. A request without bundles withdraws the previous request.
 	Request       *ResourceRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -411,7 +412,7 @@ func (*SetResourceRequestResponse) Descriptor() ([]byte, []int) {
 	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{6}
 }
 
-// GetResourceRequestRequest asks for the request.
+// GetResourceRequestRequest asks for the stored ResourceRequest.
 type GetResourceRequestRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -448,7 +449,7 @@ func (*GetResourceRequestRequest) Descriptor() ([]byte, []int) {
 	return file_mobula_cluster_v1_autoscaler_proto_rawDescGZIP(), []int{7}
 }
 
-// GetResourceRequestResponse has the request.
+// GetResourceRequestResponse has the stored ResourceRequest.
 type GetResourceRequestResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The request. It has no bundles if there is none.

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: mobula/cluster/v1/autoscaler.proto
 
-// What an autoscaler keeps in its cluster.
+// The state that an autoscaler stores in its cluster.
 
 package clusterv1
 

@@ -32,13 +32,13 @@ const (
 	FailureKind_FAILURE_KIND_UNSPECIFIED FailureKind = 0
 	// The caller was removed from the cluster.
 	FailureKind_FAILURE_KIND_REMOVED FailureKind = 1
-	// The caller's log is shorter than it was.
+	// The caller's log is shorter than it was earlier, so the caller runs with an outdated directory.
 	FailureKind_FAILURE_KIND_OLD_DIRECTORY FailureKind = 2
 	// A duplicate server: another process has the caller's id.
 	FailureKind_FAILURE_KIND_TWIN FailureKind = 3
 	// The caller belongs to another cluster.
 	FailureKind_FAILURE_KIND_OTHER_CLUSTER FailureKind = 4
-	// The request was understood, and the answer is a status of gRPC.
+	// The request was understood, and the answer is a gRPC status.
 	FailureKind_FAILURE_KIND_STATUS FailureKind = 5
 	// The leader's queue is full.
 	FailureKind_FAILURE_KIND_BUSY FailureKind = 6
@@ -97,31 +97,34 @@ func (FailureKind) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_peer_v1_peer_proto_rawDescGZIP(), []int{0}
 }
 
-// Method is what a Request asks for.
+// Method is the operation of a Request.
 type Method int32
 
 const (
 	// Not set; refused.
 	Method_METHOD_UNSPECIFIED Method = 0
-	// Raft: entries after index and log_term, and commit. A heartbeat has none of them.
+	// Raft's AppendEntries. `entries` follow the entry at `index` and `log_term`, and `commit` is the commit index. A
+	// heartbeat sets none of these fields.
 	Method_METHOD_APPEND Method = 1
-	// Raft: a vote for a log that ends at index and log_term.
+	// Raft's RequestVote, for a candidate whose log ends at `index` and `log_term`.
 	Method_METHOD_VOTE Method = 2
-	// Raft: whether such a vote would be given.
+	// Raft's pre-vote, which asks whether the receiver would grant such a vote.
 	Method_METHOD_PRE_VOTE Method = 3
-	// Raft: a snapshot up to index and log_term. The one entry is the configuration, and the body is the state.
+	// Raft's InstallSnapshot, for the log up to `index` and `log_term`. The only entry is the configuration, and the body
+	// is the state.
 	Method_METHOD_SNAPSHOT Method = 4
-	// Raft: start an election now.
+	// Raft's TimeoutNow, which makes the receiver start an election immediately.
 	Method_METHOD_STAND Method = 5
-	// The term of the shard, by which a leader confirms that it is still the leader.
+	// Asks for the receiver's term of the shard. A leader uses it to confirm that it is still the leader.
 	Method_METHOD_TERM Method = 6
-	// To a leader: up to which index the log is committed.
+	// To a leader: asks for the commit index of the log.
 	Method_METHOD_READ_INDEX Method = 7
-	// To a leader: apply the batches of a mobula.v1.LogEntry. A mobula.v1.BatchResult with the results of all of them answers.
+	// To a leader: apply the batches of a mobula.v1.LogEntry. The response is one mobula.v1.BatchResult with the results
+	// of all batches.
 	Method_METHOD_APPLY Method = 8
 	// Asks for the server's health. The response is a Health.
 	Method_METHOD_HEALTH Method = 9
-	// Make the caller, a mobula.v1.ServerRecord, a server of the cluster.
+	// Adds the caller to the cluster's servers. The payload is the caller's mobula.v1.ServerRecord.
 	Method_METHOD_JOIN Method = 10
 	// To the leader of shard 0: ControlPlaneService.Beat.
 	Method_METHOD_BEAT Method = 11
@@ -198,18 +201,18 @@ func (Method) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_peer_v1_peer_proto_rawDescGZIP(), []int{1}
 }
 
-// Hello says who a server is.
+// Hello identifies a server.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Version of this protocol.
 	Protocol uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// Its cluster.
 	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// Its id; empty if the caller only asks who is there.
+	// The server's id; empty if the caller only wants to identify the receiver.
 	Server string `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"`
 	// A random number that distinguishes processes that claim the same id.
 	Process uint64 `protobuf:"varint,4,opt,name=process,proto3" json:"process,omitempty"`
-	// Where it is reached.
+	// The address at which other servers reach it.
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	// The last index of its log, for each shard.
 	Logged []uint64 `protobuf:"varint,6,rep,packed,name=logged,proto3" json:"logged,omitempty"`
@@ -298,14 +301,14 @@ func (x *Hello) GetRefusal() *Failure {
 	return nil
 }
 
-// Failure is why something was not done.
+// Failure says why a request was refused or has failed.
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its kind.
 	Kind FailureKind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.peer.v1.FailureKind" json:"kind,omitempty"`
-	// One sentence for a person.
+	// One human-readable sentence.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The code of a status.
+	// The gRPC status code, for FAILURE_KIND_STATUS.
 	Code          uint32 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -365,7 +368,7 @@ func (x *Failure) GetCode() uint32 {
 // Request is one call. Its method says which fields apply.
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is asked for.
+	// The operation.
 	Method Method `protobuf:"varint,1,opt,name=method,proto3,enum=mobula.peer.v1.Method" json:"method,omitempty"`
 	// The shard that it concerns.
 	Shard uint32 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -375,7 +378,7 @@ type Request struct {
 	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	// The term of the entry at that index.
 	LogTerm uint64 `protobuf:"varint,5,opt,name=log_term,json=logTerm,proto3" json:"log_term,omitempty"`
-	// Up to which index the log is committed.
+	// The commit index of the log.
 	Commit uint64 `protobuf:"varint,6,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Entries of the log.
 	Entries []*Entry `protobuf:"bytes,7,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -629,15 +632,16 @@ func (x *Member) GetVoter() bool {
 // Response answers a Request.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why it was not done; then nothing else is set.
+	// Why the request has failed. If it is set, no other field is set.
 	Failure *Failure `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The term of the server that answers.
 	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	// The last index of its log, or the index to read at.
 	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// Whether entries or a snapshot were taken, or a vote was given.
+	// Whether the entries or the snapshot were accepted, or the vote was granted.
 	Granted bool `protobuf:"varint,4,opt,name=granted,proto3" json:"granted,omitempty"`
-	// Whether entries were refused only because the logs differ, so that earlier ones may follow at once.
+	// Whether the entries were refused only because the logs differ. The leader may then send earlier entries
+	// immediately.
 	Differs bool `protobuf:"varint,5,opt,name=differs,proto3" json:"differs,omitempty"`
 	// An encoded message.
 	Payload       []byte `protobuf:"bytes,6,opt,name=payload,proto3" json:"payload,omitempty"`
@@ -720,7 +724,7 @@ func (x *Response) GetPayload() []byte {
 // Health is the health of a server.
 type Health struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Up to which index it knows its log to be committed, for each shard. Its log will never be shorter.
+	// The commit index that the server knows, for each shard. Its log will never be shorter than that.
 	Committed []uint64 `protobuf:"varint,1,rep,packed,name=committed,proto3" json:"committed,omitempty"`
 	// What is wrong with its disk; empty if nothing is.
 	Trouble string `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"`

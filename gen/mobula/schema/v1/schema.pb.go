@@ -82,7 +82,7 @@ func (Language) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_schema_v1_schema_proto_rawDescGZIP(), []int{0}
 }
 
-// Kind of a type. A comment says which other fields it uses.
+// Kind is the kind of a type. The comment of each kind names the fields of Type that it uses.
 type Type_Kind int32
 
 const (
@@ -90,17 +90,17 @@ const (
 	Type_KIND_UNSPECIFIED Type_Kind = 0
 	// Any plain value.
 	Type_KIND_ANY Type_Kind = 1
-	// Nothing but nil.
+	// Only nil.
 	Type_KIND_NIL Type_Kind = 2
 	// true or false.
 	Type_KIND_BOOL Type_Kind = 3
-	// Whole number of `bits` bits; of any size if that is 0.
+	// A signed integer of `bits` bits. If `bits` is 0, it may have any size.
 	Type_KIND_INT Type_Kind = 4
-	// Whole number from 0, of `bits` bits.
+	// An unsigned integer of `bits` bits.
 	Type_KIND_UINT Type_Kind = 5
-	// Number of 32 or 64 `bits`.
+	// A floating-point number. `bits` is 32 or 64.
 	Type_KIND_FLOAT Type_Kind = 6
-	// Complex number of 64 or 128 `bits`.
+	// A complex number. `bits` is 64 or 128.
 	Type_KIND_COMPLEX Type_Kind = 7
 	// Text.
 	Type_KIND_STRING Type_Kind = 8
@@ -110,11 +110,11 @@ const (
 	Type_KIND_TIME Type_Kind = 10
 	// Duration in nanoseconds.
 	Type_KIND_DURATION Type_Kind = 11
-	// Error without a type of its own.
+	// An error of no specific type.
 	Type_KIND_ERROR Type_Kind = 12
-	// List of `element`; of `length` of them if that is not 0.
+	// A list of `element`. If `length` is not 0, the list has exactly that length.
 	Type_KIND_LIST Type_Kind = 13
-	// `elements` in order, each of its own type.
+	// A tuple whose items have the types in `elements`, in order.
 	Type_KIND_TUPLE Type_Kind = 14
 	// Map from `key` to `element`.
 	Type_KIND_MAP Type_Kind = 15
@@ -122,17 +122,18 @@ const (
 	Type_KIND_OPTIONAL Type_Kind = 16
 	// One of `elements`.
 	Type_KIND_UNION Type_Kind = 17
-	// Array of numbers: its `element`, any type if there is none; of `rank` dimensions, any number if that is 0.
+	// An array of numbers of the type `element`, with `rank` dimensions. If `element` is not set, any number type is
+	// allowed. If `rank` is 0, any number of dimensions is allowed.
 	Type_KIND_TENSOR Type_Kind = 18
-	// Future of `element`.
+	// A ref to a value of the type `element`.
 	Type_KIND_REF Type_Kind = 19
 	// Handle of the actor `id`.
 	Type_KIND_HANDLE Type_Kind = 20
 	// The declared type `id`.
 	Type_KIND_DECLARED Type_Kind = 21
-	// Structure without a name, of `fields`.
+	// An anonymous structure with `fields`.
 	Type_KIND_STRUCTURE Type_Kind = 22
-	// Protobuf message `id`, by its full name; any message if that is empty.
+	// The protobuf message whose full name is `id`. If `id` is empty, any message is allowed.
 	Type_KIND_MESSAGE Type_Kind = 23
 )
 
@@ -225,17 +226,17 @@ type Definition_Form int32
 const (
 	// Not set; refused.
 	Definition_FORM_UNSPECIFIED Definition_Form = 0
-	// Sent as `type` is.
+	// A value is sent as its underlying `type`.
 	Definition_FORM_PLAIN Definition_Form = 1
-	// Map from the names of `fields`.
+	// A value is sent as a map whose keys are the names of `fields`.
 	Definition_FORM_STRUCTURE Definition_Form = 2
-	// Sent as `type` is, and one of `values`.
+	// A value is one of `values`, and is sent as its underlying `type`.
 	Definition_FORM_ENUM Definition_Form = 3
 	// Text that the type itself encodes.
 	Definition_FORM_TEXT Definition_Form = 4
 	// Bytes that the type itself encodes.
 	Definition_FORM_BINARY Definition_Form = 5
-	// Error that callers can tell apart, by its registered name, with `fields`.
+	// An error with `fields`, which callers recognize by its registered name.
 	Definition_FORM_ERROR Definition_Form = 6
 )
 
@@ -299,14 +300,14 @@ type Schema struct {
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// Documentation of the package or module.
 	Doc string `protobuf:"bytes,4,opt,name=doc,proto3" json:"doc,omitempty"`
-	// Functions that run as tasks.
+	// The functions that run as tasks.
 	Functions []*Function `protobuf:"bytes,5,rep,name=functions,proto3" json:"functions,omitempty"`
-	// Types whose values live in a process of the cluster.
+	// The actor classes.
 	Actors []*Actor `protobuf:"bytes,6,rep,name=actors,proto3" json:"actors,omitempty"`
 	// The definitions of the declared types that the signatures mention.
 	Definitions []*Definition `protobuf:"bytes,7,rep,name=definitions,proto3" json:"definitions,omitempty"`
-	// Digest of the names and types of all that can be called, 16 hexadecimal digits: comments and options do not change it. A cluster sets it in the
-	// schemas that it keeps; tools that describe a source leave it out.
+	// A digest of the names and types of all functions and actors, 16 hexadecimal digits. Comments and options do not
+	// change it. A cluster sets it in the schemas that it stores. Tools that describe source code leave it out.
 	Fingerprint   string `protobuf:"bytes,8,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -403,20 +404,20 @@ type Function struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name in the source.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Identity under which it is called, as its language has it: "import/path.Func", "import/path.Func[float64]", "import/path.Type.Method";
-	// for Python and TypeScript the name within the module.
+	// The id by which the function is called. For Go it is "import/path.Func", "import/path.Func[float64]" or
+	// "import/path.Type.Method". For Python and TypeScript it is the name within the module.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Documentation, without the source's markers.
+	// Documentation, without the comment markers of the source.
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
-	// What is sent, in order.
+	// The parameters that a caller sends, in order.
 	Parameters []*Parameter `protobuf:"bytes,4,rep,name=parameters,proto3" json:"parameters,omitempty"`
 	// The results: none, one or several. Each of several results has its own ref.
 	Results []*Parameter `protobuf:"bytes,5,rep,name=results,proto3" json:"results,omitempty"`
-	// Whether the function yields values of the type of its only result, one after another.
+	// Whether the function returns a stream. It then has one result, whose type is the type of the items.
 	Stream bool `protobuf:"varint,6,opt,name=stream,proto3" json:"stream,omitempty"`
 	// The default options of its calls, under the names of Go's annotations: "cpu", "max_retries".
 	Options map[string]string `protobuf:"bytes,7,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Ids of the definitions of errors that callers can tell apart.
+	// The definition ids of the errors that callers can distinguish.
 	Errors []string `protobuf:"bytes,8,rep,name=errors,proto3" json:"errors,omitempty"`
 	// Type arguments, if this is an instantiation of a generic function.
 	Arguments     []*Type `protobuf:"bytes,9,rep,name=arguments,proto3" json:"arguments,omitempty"`
@@ -522,15 +523,15 @@ type Parameter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name in the source; may be empty.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What is sent.
+	// The type of the value that is sent.
 	Type *Type `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// Whether it may be left out, because the source has a default or takes any number of them.
+	// Whether a caller may omit the parameter, because it has a default or is variadic.
 	Optional bool `protobuf:"varint,3,opt,name=optional,proto3" json:"optional,omitempty"`
 	// Whether the source takes any number of values here. The type is that of a single value.
 	Variadic bool `protobuf:"varint,4,opt,name=variadic,proto3" json:"variadic,omitempty"`
 	// Whether Python takes it by keyword only.
 	Keyword bool `protobuf:"varint,5,opt,name=keyword,proto3" json:"keyword,omitempty"`
-	// The default as JSON, where it is plain; for documentation.
+	// The default as JSON, if it is a plain value. It is only for documentation.
 	Default       string `protobuf:"bytes,6,opt,name=default,proto3" json:"default,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -608,14 +609,14 @@ func (x *Parameter) GetDefault() string {
 	return ""
 }
 
-// Actor is a type whose values live in one process and are called there.
+// Actor is an actor class. Each instance stays in one process, where its methods run.
 type Actor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name in the source.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Identity of the class: "import/path.Type"; for Python and TypeScript the name within the module.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Documentation, without the source's markers.
+	// Documentation, without the comment markers of the source.
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
 	// Its constructors; at least one. They have no results.
 	Constructors []*Function `protobuf:"bytes,4,rep,name=constructors,proto3" json:"constructors,omitempty"`
@@ -699,24 +700,24 @@ func (x *Actor) GetOptions() map[string]string {
 	return nil
 }
 
-// Type is a type as it is written.
+// Type is a type expression.
 type Type struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which it is.
+	// The kind of the type.
 	Kind Type_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.schema.v1.Type_Kind" json:"kind,omitempty"`
-	// Width of a number.
+	// The width of a number in bits.
 	Bits uint32 `protobuf:"varint,2,opt,name=bits,proto3" json:"bits,omitempty"`
 	// Identity of a declared type, an actor or a message.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
-	// Key of a map.
+	// The key type of a map.
 	Key *Type `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
-	// What a list, a map, an optional, a tensor or a ref holds.
+	// The element type of a list, a map, an optional, a tensor or a ref.
 	Element *Type `protobuf:"bytes,5,opt,name=element,proto3" json:"element,omitempty"`
 	// Types of a tuple or a union.
 	Elements []*Type `protobuf:"bytes,6,rep,name=elements,proto3" json:"elements,omitempty"`
 	// Length of a list.
 	Length uint64 `protobuf:"varint,7,opt,name=length,proto3" json:"length,omitempty"`
-	// Dimensions of a tensor.
+	// The number of dimensions of a tensor.
 	Rank uint32 `protobuf:"varint,8,opt,name=rank,proto3" json:"rank,omitempty"`
 	// Fields of a structure without a name.
 	Fields        []*Field `protobuf:"bytes,9,rep,name=fields,proto3" json:"fields,omitempty"`
@@ -822,7 +823,7 @@ type Field struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name on the wire.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What is sent.
+	// The type of the value that is sent.
 	Type *Type `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// Whether it may be missing.
 	Optional bool `protobuf:"varint,3,opt,name=optional,proto3" json:"optional,omitempty"`
@@ -893,11 +894,12 @@ func (x *Field) GetDoc() string {
 // Definition defines a declared type.
 type Definition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identity by which types refer to it: "import/path.Type", "import/path.Type[int]"; within a module of Python or TypeScript its name.
+	// The id by which types refer to the definition. For Go it is "import/path.Type" or "import/path.Type[int]". For
+	// Python and TypeScript it is the name within the module.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Name for generated code: "Matrix".
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Documentation, without the source's markers.
+	// Documentation, without the comment markers of the source.
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
 	// How values are sent.
 	Form Definition_Form `protobuf:"varint,4,opt,name=form,proto3,enum=mobula.schema.v1.Definition_Form" json:"form,omitempty"`

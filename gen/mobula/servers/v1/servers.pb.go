@@ -67,7 +67,7 @@ type ListServersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The servers, oldest first.
 	Servers []*ServerHealth `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
-	// How many shards serve.
+	// The number of shards that are serving.
 	Shards uint32 `protobuf:"varint,2,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Whether each shard has a leader.
 	Majority      bool `protobuf:"varint,3,opt,name=majority,proto3" json:"majority,omitempty"`
@@ -131,15 +131,15 @@ type ServerHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The server.
 	Record *v1.ServerRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
-	// Whether it is the one that answers.
+	// Whether it is the answering server.
 	Self bool `protobuf:"varint,2,opt,name=self,proto3" json:"self,omitempty"`
-	// Whether it has answered lately.
+	// Whether it has answered recently.
 	Reachable bool `protobuf:"varint,3,opt,name=reachable,proto3" json:"reachable,omitempty"`
 	// The shards that it leads.
 	Leads []uint32 `protobuf:"varint,4,rep,packed,name=leads,proto3" json:"leads,omitempty"`
 	// How many log entries it lacked when it last answered.
 	Behind uint64 `protobuf:"varint,5,opt,name=behind,proto3" json:"behind,omitempty"`
-	// What is wrong with its disk, for people; empty if nothing is.
+	// What is wrong with its disk, for display; empty if nothing is.
 	Trouble       string `protobuf:"bytes,6,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -429,7 +429,7 @@ func (*BackupRequest) Descriptor() ([]byte, []int) {
 	return file_mobula_servers_v1_servers_proto_rawDescGZIP(), []int{7}
 }
 
-// BackupResponse is a piece of it.
+// BackupResponse is one chunk of the backup file.
 type BackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next bytes of the file.

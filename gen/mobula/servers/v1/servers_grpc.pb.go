@@ -32,13 +32,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ServersService is served by every server, beside ControlPlaneService.
+// ServersService is served by every server, in addition to ControlPlaneService.
 type ServersServiceClient interface {
 	// ListServers lists the servers as this server sees them. It works without a majority.
 	ListServers(ctx context.Context, in *ListServersRequest, opts ...grpc.CallOption) (*ListServersResponse, error)
 	// RemoveServer permanently removes a server from all shards. It fails with FAILED_PRECONDITION if no majority of the other servers answers.
 	RemoveServer(ctx context.Context, in *RemoveServerRequest, opts ...grpc.CallOption) (*RemoveServerResponse, error)
-	// SetShards raises the number of shards, and answers when the new ones serve.
+	// SetShards raises the number of shards, and returns when the new shards are serving.
 	SetShards(ctx context.Context, in *SetShardsRequest, opts ...grpc.CallOption) (*SetShardsResponse, error)
 	// Backup streams everything that was acknowledged before the call.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
@@ -105,13 +105,13 @@ type ServersService_BackupClient = grpc.ServerStreamingClient[BackupResponse]
 // All implementations must embed UnimplementedServersServiceServer
 // for forward compatibility.
 //
-// ServersService is served by every server, beside ControlPlaneService.
+// ServersService is served by every server, in addition to ControlPlaneService.
 type ServersServiceServer interface {
 	// ListServers lists the servers as this server sees them. It works without a majority.
 	ListServers(context.Context, *ListServersRequest) (*ListServersResponse, error)
 	// RemoveServer permanently removes a server from all shards. It fails with FAILED_PRECONDITION if no majority of the other servers answers.
 	RemoveServer(context.Context, *RemoveServerRequest) (*RemoveServerResponse, error)
-	// SetShards raises the number of shards, and answers when the new ones serve.
+	// SetShards raises the number of shards, and returns when the new shards are serving.
 	SetShards(context.Context, *SetShardsRequest) (*SetShardsResponse, error)
 	// Backup streams everything that was acknowledged before the call.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error

@@ -21,7 +21,7 @@ export const file_mobula_v1_controlplane: GenFile = /*@__PURE__*/
   fileDesc("Chxtb2J1bGEvdjEvY29udHJvbHBsYW5lLnByb3RvEgltb2J1bGEudjEiWQoJUmVjb3JkS2V5Eh8KBXRhYmxlGAEgASgOMhAubW9idWxhLnYxLlRhYmxlEgoKAmlkGAIgASgMEhEKCW5hbWVzcGFjZRgDIAEoCRIMCgRuYW1lGAQgASgJIq0CCgZSZWNvcmQSJQoEbm9kZRgBIAEoCzIVLm1vYnVsYS52MS5Ob2RlUmVjb3JkSAASIwoDam9iGAIgASgLMhQubW9idWxhLnYxLkpvYlJlY29yZEgAEicKBWFjdG9yGAMgASgLMhYubW9idWxhLnYxLkFjdG9yUmVjb3JkSAASJQoEbmFtZRgEIAEoCzIVLm1vYnVsYS52MS5OYW1lUmVjb3JkSAASLQoIZnVuY3Rpb24YBSABKAsyGS5tb2J1bGEudjEuRnVuY3Rpb25SZWNvcmRIABIjCgNrZXkYBiABKAsyFC5tb2J1bGEudjEuS2V5UmVjb3JkSAASKwoHbGluZWFnZRgHIAEoCzIYLm1vYnVsYS52MS5MaW5lYWdlUmVjb3JkSABCBgoEa2luZCIpCgdOb2RlUmVmEg8KB25vZGVfaWQYASABKAwSDQoFZXBvY2gYAiABKAQiewoFQ2F1c2USIgoEa2luZBgBIAEoDjIULm1vYnVsYS52MS5DYXVzZUtpbmQSDwoHbWVzc2FnZRgCIAEoCRIgCgRub2RlGAMgASgLMhIubW9idWxhLnYxLk5vZGVSZWYSGwoTZXhpdF9zdGF0dXNfdW5rbm93bhgEIAEoCCJfCghRdWFudGl0eRIMCgRuYW1lGAEgASgJEg0KBXVuaXRzGAIgASgDEhEKCWZyYWN0aW9ucxgDIAMoAxIjCgV0YXNrcxgEIAMoCzIULm1vYnVsYS52MS5UYXNrVXNhZ2UiPAoJVGFza1VzYWdlEg4KBmpvYl9pZBgBIAEoDBIQCghwcmlvcml0eRgCIAEoERINCgV1bml0cxgDIAEoAyIoCglOb2RlTGFiZWwSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSLjAgoKTm9kZVJlY29yZBIfCgNyZWYYASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIlCgZzdGF0dXMYAiABKA4yFS5tb2J1bGEudjEuTm9kZVN0YXR1cxIPCgdhZGRyZXNzGAMgASgJEhAKCGhvc3RuYW1lGAQgASgJEg0KBWJ1aWxkGAUgASgJEgsKA3BpZBgGIAEoBRImCglyZXNvdXJjZXMYByADKAsyEy5tb2J1bGEudjEuUXVhbnRpdHkSJAoGbGFiZWxzGAggAygLMhQubW9idWxhLnYxLk5vZGVMYWJlbBIaChJyZWdpc3RlcmVkX3VuaXhfbnMYCSABKAMSFQoNZW5kZWRfdW5peF9ucxgKIAEoAxIWCg5lbmRlZF9yZXZpc2lvbhgLIAEoBBIfCgVjYXVzZRgMIAEoCzIQLm1vYnVsYS52MS5DYXVzZRIUCgxkcmFpbl9yZWFzb24YDSABKAkipAIKCUpvYlJlY29yZBIOCgZqb2JfaWQYASABKAwSJAoGc3RhdHVzGAIgASgOMhQubW9idWxhLnYxLkpvYlN0YXR1cxIRCgluYW1lc3BhY2UYAyABKAkSDwoHcHJvZ3JhbRgEIAEoCRIlCghsYW5ndWFnZRgFIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRILCgNwaWQYBiABKAUSIAoEbm9kZRgHIAEoCzISLm1vYnVsYS52MS5Ob2RlUmVmEhcKD3N0YXJ0ZWRfdW5peF9ucxgIIAEoAxIVCg1lbmRlZF91bml4X25zGAkgASgDEhYKDmVuZGVkX3JldmlzaW9uGAogASgEEh8KBWNhdXNlGAsgASgLMhAubW9idWxhLnYxLkNhdXNlIsEDCgtBY3RvclJlY29yZBIQCghhY3Rvcl9pZBgBIAEoDBIOCgZqb2JfaWQYAiABKAwSJgoGc3RhdHVzGAMgASgOMhYubW9idWxhLnYxLkFjdG9yU3RhdHVzEg0KBWNsYXNzGAQgASgJEgwKBG5hbWUYBSABKAkSEQoJbmFtZXNwYWNlGAYgASgJEhAKCGRldGFjaGVkGAcgASgIEhQKDG1heF9yZXN0YXJ0cxgIIAEoBRIQCghyZXN0YXJ0cxgJIAEoDRITCgtpbmNhcm5hdGlvbhgKIAEoDRIgCgRub2RlGAsgASgLMhIubW9idWxhLnYxLk5vZGVSZWYSEQoJd29ya2VyX2lkGAwgASgMEgsKA3BpZBgNIAEoBRIMCgRzcGVjGA4gASgMEhcKD2NyZWF0ZWRfdW5peF9ucxgPIAEoAxIVCg1lbmRlZF91bml4X25zGBAgASgDEhYKDmVuZGVkX3JldmlzaW9uGBEgASgEEh8KBWNhdXNlGBIgASgLMhAubW9idWxhLnYxLkNhdXNlEiAKBGhvbWUYEyABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIOCgZzcGFyZWQYFCABKA0iZgoKTmFtZVJlY29yZBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCRIQCghhY3Rvcl9pZBgDIAEoDBIlCgVhY3RvchgEIAEoCzIWLm1vYnVsYS52MS5BY3RvclJlY29yZCKNAQoORnVuY3Rpb25SZWNvcmQSDgoGam9iX2lkGAEgASgMEgwKBG5hbWUYAiABKAkSEwoLZmluZ2VycHJpbnQYAyABKAQSJQoIbGFuZ3VhZ2UYBCABKA4yEy5tb2J1bGEudjEuTGFuZ3VhZ2USEQoJc2lnbmF0dXJlGAUgASgJEg4KBnNjaGVtYRgGIAEoDCJLCglLZXlSZWNvcmQSEQoJbmFtZXNwYWNlGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBIPCgd2ZXJzaW9uGAQgASgEIkYKBFdpbGwSDQoFdmFsdWUYASABKAwSDgoGc3VibWl0GAIgASgMEhAKCHRlbXBsYXRlGAMgASgMEg0KBW5lZWRzGAQgASgMImAKDURldGFjaGVkQWN0b3ISDQoFaGVsbG8YASABKAwSEAoIdGVtcGxhdGUYAiABKAwSDgoGc3VibWl0GAMgASgMEgwKBHB1dHMYBCADKAwSEAoIYm9ycm93ZWQYBSABKAwizgEKDURldGFjaGVkR3JvdXASMAoHcmVxdWVzdBgBIAEoCzIfLm1vYnVsYS52MS5DcmVhdGVQbGFjZW1lbnRHcm91cBIRCgluYW1lc3BhY2UYAiABKAkSIQoFb3duZXIYAyABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIUCgxidW5kbGVfbm9kZXMYBCADKAwSPwoWcmVxdWVzdF93aXRoX3NlbGVjdG9ycxgFIAEoCzIfLm1vYnVsYS52MS5DcmVhdGVQbGFjZW1lbnRHcm91cCI+Cg1MaW5lYWdlUmVjb3JkEg8KB3Rhc2tfaWQYASABKAwSDgoGam9iX2lkGAIgASgMEgwKBHNwZWMYAyABKAwi2QcKB0NvbW1hbmQSEAoIc2VxdWVuY2UYASABKAQSMAoNcmVnaXN0ZXJfbm9kZRgCIAEoCzIXLm1vYnVsYS52MS5SZWdpc3Rlck5vZGVIABIqCgpkcmFpbl9ub2RlGAMgASgLMhQubW9idWxhLnYxLkRyYWluTm9kZUgAEjEKDm1hcmtfbm9kZV9kZWFkGAQgASgLMhcubW9idWxhLnYxLk1hcmtOb2RlRGVhZEgAEigKCXN0YXJ0X2pvYhgFIAEoCzITLm1vYnVsYS52MS5TdGFydEpvYkgAEioKCmZpbmlzaF9qb2IYBiABKAsyFC5tb2J1bGEudjEuRmluaXNoSm9iSAASLgoMY3JlYXRlX2FjdG9yGAcgASgLMhYubW9idWxhLnYxLkNyZWF0ZUFjdG9ySAASNQoQbWFya19hY3Rvcl9hbGl2ZRgIIAEoCzIZLm1vYnVsYS52MS5NYXJrQWN0b3JBbGl2ZUgAEjMKD21hcmtfYWN0b3JfZGVhZBgJIAEoCzIYLm1vYnVsYS52MS5NYXJrQWN0b3JEZWFkSAASKAoJZW5kX2FjdG9yGAogASgLMhMubW9idWxhLnYxLkVuZEFjdG9ySAASMAoNcHV0X2Z1bmN0aW9ucxgLIAEoCzIXLm1vYnVsYS52MS5QdXRGdW5jdGlvbnNIABIkCgdwdXRfa2V5GAwgASgLMhEubW9idWxhLnYxLlB1dEtleUgAEioKCmRlbGV0ZV9rZXkYDSABKAsyFC5tb2J1bGEudjEuRGVsZXRlS2V5SAASLAoLcHV0X2xpbmVhZ2UYDiABKAsyFS5tb2J1bGEudjEuUHV0TGluZWFnZUgAEjIKDmRlbGV0ZV9saW5lYWdlGA8gASgLMhgubW9idWxhLnYxLkRlbGV0ZUxpbmVhZ2VIABIsCgthY2tfZWZmZWN0cxgQIAEoCzIVLm1vYnVsYS52MS5BY2tFZmZlY3RzSAASKgoKc2V0X2xpbWl0cxgRIAEoCzIULm1vYnVsYS52MS5TZXRMaW1pdHNIABIqCgpzZXRfbGF5b3V0GBIgASgLMhQubW9idWxhLnYxLlNldExheW91dEgAEiEKBXNwbGl0GBMgASgLMhAubW9idWxhLnYxLlNwbGl0SAASIQoFYWRvcHQYFCABKAsyEC5tb2J1bGEudjEuQWRvcHRIABIjCgZtaXJyb3IYFSABKAsyES5tb2J1bGEudjEuTWlycm9ySAASMAoNaW5oZXJpdF9hY3RvchgWIAEoCzIXLm1vYnVsYS52MS5Jbmhlcml0QWN0b3JIAEIGCgRraW5kIrwBCgxSZWdpc3Rlck5vZGUSHwoDcmVmGAEgASgLMhIubW9idWxhLnYxLk5vZGVSZWYSDwoHYWRkcmVzcxgCIAEoCRIQCghob3N0bmFtZRgDIAEoCRINCgVidWlsZBgEIAEoCRILCgNwaWQYBSABKAUSJgoJcmVzb3VyY2VzGAYgAygLMhMubW9idWxhLnYxLlF1YW50aXR5EiQKBmxhYmVscxgHIAMoCzIULm1vYnVsYS52MS5Ob2RlTGFiZWwiPAoJRHJhaW5Ob2RlEh8KA3JlZhgBIAEoCzISLm1vYnVsYS52MS5Ob2RlUmVmEg4KBnJlYXNvbhgCIAEoCSJQCgxNYXJrTm9kZURlYWQSHwoDcmVmGAEgASgLMhIubW9idWxhLnYxLk5vZGVSZWYSHwoFY2F1c2UYAiABKAsyEC5tb2J1bGEudjEuQ2F1c2UilAEKCFN0YXJ0Sm9iEg4KBmpvYl9pZBgBIAEoDBIRCgluYW1lc3BhY2UYAiABKAkSDwoHcHJvZ3JhbRgDIAEoCRIlCghsYW5ndWFnZRgEIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRILCgNwaWQYBSABKAUSIAoEbm9kZRgGIAEoCzISLm1vYnVsYS52MS5Ob2RlUmVmImIKCUZpbmlzaEpvYhIOCgZqb2JfaWQYASABKAwSJAoGc3RhdHVzGAIgASgOMhQubW9idWxhLnYxLkpvYlN0YXR1cxIfCgVjYXVzZRgDIAEoCzIQLm1vYnVsYS52MS5DYXVzZSLOAQoLQ3JlYXRlQWN0b3ISEAoIYWN0b3JfaWQYASABKAwSDgoGam9iX2lkGAIgASgMEg0KBWNsYXNzGAMgASgJEgwKBG5hbWUYBCABKAkSEQoJbmFtZXNwYWNlGAUgASgJEhAKCGRldGFjaGVkGAYgASgIEhQKDG1heF9yZXN0YXJ0cxgHIAEoBRIgCgRub2RlGAggASgLMhIubW9idWxhLnYxLk5vZGVSZWYSDAoEc3BlYxgJIAEoDBIVCg1nZXRfaWZfZXhpc3RzGAogASgIInkKDk1hcmtBY3RvckFsaXZlEhAKCGFjdG9yX2lkGAEgASgMEhMKC2luY2FybmF0aW9uGAIgASgNEiAKBG5vZGUYAyABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIRCgl3b3JrZXJfaWQYBCABKAwSCwoDcGlkGAUgASgFImsKDU1hcmtBY3RvckRlYWQSEAoIYWN0b3JfaWQYASABKAwSEwoLaW5jYXJuYXRpb24YAiABKA0SHwoFY2F1c2UYAyABKAsyEC5tb2J1bGEudjEuQ2F1c2USEgoKbm9fcmVzdGFydBgEIAEoCCJACghFbmRBY3RvchIQCghhY3Rvcl9pZBgBIAEoDBISCgpub19yZXN0YXJ0GAIgASgIEg4KBnJlYXNvbhgDIAEoCSI8CgxQdXRGdW5jdGlvbnMSLAoJZnVuY3Rpb25zGAEgAygLMhkubW9idWxhLnYxLkZ1bmN0aW9uUmVjb3JkIuIBCgZQdXRLZXkSEQoJbmFtZXNwYWNlGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBIuCgljb25kaXRpb24YBCABKA4yGy5tb2J1bGEudjEuUHV0S2V5LkNvbmRpdGlvbhIPCgd2ZXJzaW9uGAUgASgEEhMKC3VzZV9yZXNlcnZlGAYgASgIIlMKCUNvbmRpdGlvbhIZChVDT05ESVRJT05fVU5TUEVDSUZJRUQQABIUChBDT05ESVRJT05fQUJTRU5UEAESFQoRQ09ORElUSU9OX1ZFUlNJT04QAiI8CglEZWxldGVLZXkSEQoJbmFtZXNwYWNlGAEgASgJEgsKA2tleRgCIAEoCRIPCgd2ZXJzaW9uGAMgASgEIngKDEluaGVyaXRBY3RvchIQCghhY3Rvcl9pZBgBIAEoDBIMCgRmcm9tGAIgASgMEiAKBG5vZGUYAyABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIOCgZqb2JfaWQYBCABKAwSFgoOc3BhcmVfc2h1dGRvd24YBSABKAgiNwoKUHV0TGluZWFnZRIpCgdyZWNvcmRzGAEgAygLMhgubW9idWxhLnYxLkxpbmVhZ2VSZWNvcmQiIQoNRGVsZXRlTGluZWFnZRIQCgh0YXNrX2lkcxgBIAEoDCI/CgpBY2tFZmZlY3RzEiAKBG5vZGUYASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIPCgd0aHJvdWdoGAIgASgEIvMBCgtTdGF0ZUxpbWl0cxISCgpkZWFkX25vZGVzGAEgASgNEhIKCmVuZGVkX2pvYnMYAiABKA0SEwoLZGVhZF9hY3RvcnMYAyABKA0SDwoHY2xpZW50cxgEIAEoDRIaChJyZXN1bHRzX3Blcl9jbGllbnQYBSABKA0SEQoJa2V5X2J5dGVzGAYgASgEEhUKDWxpbmVhZ2VfYnl0ZXMYByABKAQSDwoHZWZmZWN0cxgIIAEoDRITCgtsaXZlX2FjdG9ycxgJIAEoDRIZChFmdW5jdGlvbnNfcGVyX2pvYhgKIAEoDRIPCgdyZXN1bHRzGAsgASgNIjMKCVNldExpbWl0cxImCgZsaW1pdHMYASABKAsyFi5tb2J1bGEudjEuU3RhdGVMaW1pdHMiYgoMU2VydmVyUmVjb3JkEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRInCgZzdGF0dXMYBCABKA4yFy5tb2J1bGEudjEuU2VydmVyU3RhdHVzInwKBkxheW91dBIPCgd2ZXJzaW9uGAEgASgEEigKB3NlcnZlcnMYAiADKAsyFy5tb2J1bGEudjEuU2VydmVyUmVjb3JkEg8KB3JlbW92ZWQYAyADKAkSJgoGc2hhcmRzGAQgAygLMhYubW9idWxhLnYxLlNoYXJkUmVjb3JkIjAKC1NoYXJkUmVjb3JkEhAKCGZvdW5kZXJzGAEgAygJEg8KB3NlcnZpbmcYAiABKAgiLgoJU2V0TGF5b3V0EiEKBmxheW91dBgBIAEoCzIRLm1vYnVsYS52MS5MYXlvdXQiJwoFU3BsaXQSDQoFY2hpbGQYASABKA0SDwoHYWRvcHRlZBgCIAEoCCJSCgVBZG9wdBIPCgdhdHRlbXB0GAEgASgEEgwKBHBhcnQYAiABKAQSKgoHcmVjb3JkcxgDIAMoCzIZLm1vYnVsYS52MS5TbmFwc2hvdFJlY29yZCJ3CgZNaXJyb3ISEAoIcmV2aXNpb24YASABKAQSIgoHcmVjb3JkcxgCIAMoCzIRLm1vYnVsYS52MS5SZWNvcmQSDwoHcGFydGlhbBgDIAEoCBImCgZsaW1pdHMYBCABKAsyFi5tb2J1bGEudjEuU3RhdGVMaW1pdHMivwEKDUNvbW1hbmRSZXN1bHQSIwoEY29kZRgBIAEoDjIVLm1vYnVsYS52MS5SZXN1bHRDb2RlEg8KB21lc3NhZ2UYAiABKAkSEAoIcmV2aXNpb24YAyABKAQSDQoFZXBvY2gYBCABKAQSEAoIYWN0b3JfaWQYBSABKAwSDwoHZXhpc3RlZBgGIAEoCBIPCgd2ZXJzaW9uGAcgASgEEhMKC2luY2FybmF0aW9uGAggASgNEg4KBnNwYXJlZBgJIAEoDSJPCgVCYXRjaBIRCgljbGllbnRfaWQYASABKAwSDQoFYWNrZWQYAiABKAQSJAoIY29tbWFuZHMYAyADKAsyEi5tb2J1bGEudjEuQ29tbWFuZCI4CgtCYXRjaFJlc3VsdBIpCgdyZXN1bHRzGAEgAygLMhgubW9idWxhLnYxLkNvbW1hbmRSZXN1bHQiVAoITG9nRW50cnkSDwoHdmVyc2lvbhgBIAEoDRIUCgx0aW1lX3VuaXhfbnMYAiABKAMSIQoHYmF0Y2hlcxgDIAMoCzIQLm1vYnVsYS52MS5CYXRjaCLDAQoGRWZmZWN0EgoKAmlkGAEgASgEEiAKBG5vZGUYAiABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhInCgVkcmFpbhgDIAEoCzIWLm1vYnVsYS52MS5EcmFpbkVmZmVjdEgAEi4KCWVuZF9hY3RvchgEIAEoCzIZLm1vYnVsYS52MS5FbmRBY3RvckVmZmVjdEgAEioKB2VuZF9qb2IYBSABKAsyFy5tb2J1bGEudjEuRW5kSm9iRWZmZWN0SABCBgoEa2luZCIdCgtEcmFpbkVmZmVjdBIOCgZyZWFzb24YASABKAkiRwoORW5kQWN0b3JFZmZlY3QSEAoIYWN0b3JfaWQYASABKAwSEwoLaW5jYXJuYXRpb24YAiABKA0SDgoGcmVhc29uGAMgASgJIh4KDEVuZEpvYkVmZmVjdBIOCgZqb2JfaWQYASABKAwiVQoMQ2xpZW50UmVjb3JkEhEKCWNsaWVudF9pZBgBIAEoDBINCgVmbG9vchgCIAEoBBISCgpsYXN0X2JhdGNoGAMgASgEEg8KB3Jlc3VsdHMYBCABKA0iXQoMUmVzdWx0UmVjb3JkEhEKCWNsaWVudF9pZBgBIAEoDBIQCghzZXF1ZW5jZRgCIAEoBBIoCgZyZXN1bHQYAyABKAsyGC5tb2J1bGEudjEuQ29tbWFuZFJlc3VsdCKLAgoLU3RhdGVIZWFkZXISDQoFc2hhcmQYASABKA0SDQoFc2xvdHMYAiABKAwSEAoIcmV2aXNpb24YAyABKAQSEwoLbGFzdF9lZmZlY3QYBCABKAQSDwoHYmF0Y2hlcxgFIAEoBBImCgZsaW1pdHMYBiABKAsyFi5tb2J1bGEudjEuU3RhdGVMaW1pdHMSFQoNc3dlZXBpbmdfam9icxgHIAEoDBIhCgZsYXlvdXQYCCABKAsyES5tb2J1bGEudjEuTGF5b3V0EhgKEGNsdXN0ZXJfcmV2aXNpb24YCSABKAQSFQoNYWRvcHRfYXR0ZW1wdBgKIAEoBBITCgthZG9wdF9wYXJ0cxgLIAEoBCK8AgoOU25hcHNob3RSZWNvcmQSKAoGaGVhZGVyGAEgASgLMhYubW9idWxhLnYxLlN0YXRlSGVhZGVySAASIwoGcmVjb3JkGAIgASgLMhEubW9idWxhLnYxLlJlY29yZEgAEikKBmNsaWVudBgDIAEoCzIXLm1vYnVsYS52MS5DbGllbnRSZWNvcmRIABIpCgZyZXN1bHQYBCABKAsyFy5tb2J1bGEudjEuUmVzdWx0UmVjb3JkSAASIwoGZWZmZWN0GAUgASgLMhEubW9idWxhLnYxLkVmZmVjdEgAEi0KB3RyYWlsZXIYBiABKAsyGi5tb2J1bGEudjEuU25hcHNob3RUcmFpbGVySAASKQoHam91cm5hbBgHIAEoCzIWLm1vYnVsYS52MS5SZWNvcmRFdmVudEgAQgYKBGtpbmQiLwoPU25hcHNob3RUcmFpbGVyEg4KBmZyYW1lcxgBIAEoBBIMCgRoYXNoGAIgASgMIjcKFEFwcGx5Q29tbWFuZHNSZXF1ZXN0Eh8KBWJhdGNoGAEgASgLMhAubW9idWxhLnYxLkJhdGNoIj8KFUFwcGx5Q29tbWFuZHNSZXNwb25zZRImCgZyZXN1bHQYASABKAsyFi5tb2J1bGEudjEuQmF0Y2hSZXN1bHQiZAoRR2V0UmVjb3Jkc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tb2J1bGEudjEuQ29uc2lzdGVuY3kSIgoEa2V5cxgCIAMoCzIULm1vYnVsYS52MS5SZWNvcmRLZXkiSgoSR2V0UmVjb3Jkc1Jlc3BvbnNlEiIKB3JlY29yZHMYASADKAsyES5tb2J1bGEudjEuUmVjb3JkEhAKCHJldmlzaW9uGAIgASgEIsQBChJMaXN0UmVjb3Jkc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tb2J1bGEudjEuQ29uc2lzdGVuY3kSJAoGcHJlZml4GAIgASgLMhQubW9idWxhLnYxLlJlY29yZEtleRIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoDBIRCglsaXZlX29ubHkYBSABKAgSDgoGam9iX2lkGAYgASgMEhEKCWtleXNfb25seRgHIAEoCCJkChNMaXN0UmVjb3Jkc1Jlc3BvbnNlEiIKB3JlY29yZHMYASADKAsyES5tb2J1bGEudjEuUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBIQCghyZXZpc2lvbhgDIAEoBCKLAQoTV2F0Y2hSZWNvcmRzUmVxdWVzdBIkCgZwcmVmaXgYASABKAsyFC5tb2J1bGEudjEuUmVjb3JkS2V5EhYKDmFmdGVyX3JldmlzaW9uGAIgASgEEhgKEGluY2x1ZGVfZXhpc3RpbmcYAyABKAgSEgoFc2hhcmQYBCABKA1IAIgBAUIICgZfc2hhcmQibQoUV2F0Y2hSZWNvcmRzUmVzcG9uc2USJgoGZXZlbnRzGAEgAygLMhYubW9idWxhLnYxLlJlY29yZEV2ZW50EhAKCHJldmlzaW9uGAIgASgEEg4KBnN5bmNlZBgDIAEoCBILCgNjdXQYBCABKAgiiQEKC1JlY29yZEV2ZW50EiIKBHR5cGUYASABKA4yFC5tb2J1bGEudjEuRXZlbnRUeXBlEiEKA2tleRgCIAEoCzIULm1vYnVsYS52MS5SZWNvcmRLZXkSIQoGcmVjb3JkGAMgASgLMhEubW9idWxhLnYxLlJlY29yZBIQCghyZXZpc2lvbhgEIAEoBCI3ChNXYXRjaEVmZmVjdHNSZXF1ZXN0EiAKBG5vZGUYASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZiI6ChRXYXRjaEVmZmVjdHNSZXNwb25zZRIiCgdlZmZlY3RzGAEgAygLMhEubW9idWxhLnYxLkVmZmVjdCIzCg9HZXRTaGFyZFJlcXVlc3QSEQoJd2l0aF9oYXNoGAEgASgIEg0KBXNoYXJkGAIgASgNIr4BChBHZXRTaGFyZFJlc3BvbnNlEg0KBXNoYXJkGAEgASgNEg0KBXNsb3RzGAIgASgMEhAKCHJldmlzaW9uGAMgASgEEhUKDWFwcGxpZWRfaW5kZXgYBCABKAQSDAoEdGVybRgFIAEoBBIOCgZsZWFkZXIYBiABKAgSDAoEaGFzaBgHIAEoDBImCgZsaW1pdHMYCCABKAsyFi5tb2J1bGEudjEuU3RhdGVMaW1pdHMSDwoHcmVjb3JkcxgJIAMoBCJhCgtCZWF0UmVxdWVzdBIfCgNyZWYYASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIhCgRmcmVlGAIgAygLMhMubW9idWxhLnYxLlF1YW50aXR5Eg4KBnF1ZXVlZBgDIAEoDSIxCgxCZWF0UmVzcG9uc2USEAoIbGVhc2VfbnMYASABKAMSDwoHc2VydmVycxgCIAMoCSLAAQoPRmluZFJvb21SZXF1ZXN0EiAKBGZyb20YASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIjCgZkZW1hbmQYAiADKAsyEy5tb2J1bGEudjEuUXVhbnRpdHkSJAoGbGFiZWxzGAMgAygLMhQubW9idWxhLnYxLk5vZGVMYWJlbBIRCglmYWxsYmFja3MYBCADKAkSDwoHbm9kZV9pZBgFIAEoDBINCgVub2RlcxgGIAEoDRINCgV0YXNrcxgHIAEoDSIyChBGaW5kUm9vbVJlc3BvbnNlEh4KBXJvb21zGAEgAygLMg8ubW9idWxhLnYxLlJvb20iWQoEUm9vbRIfCgNyZWYYASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIPCgdhZGRyZXNzGAIgASgJEhAKCGhvc3RuYW1lGAMgASgJEg0KBXRhc2tzGAQgASgNIoQCChNQbGFjZUJ1bmRsZXNSZXF1ZXN0EiAKBGZyb20YASABKAsyEi5tb2J1bGEudjEuTm9kZVJlZhIoCgdidW5kbGVzGAIgAygLMhcubW9idWxhLnYxLkJ1bmRsZURlbWFuZBIzCghzdHJhdGVneRgDIAEoDjIhLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cFN0cmF0ZWd5Eg0KBWF2b2lkGAQgAygMEg0KBXRha2VuGAUgAygMEhoKEnBsYWNlbWVudF9ncm91cF9pZBgGIAEoDBIOCgZqb2JfaWQYByABKAwSEAoIcHJpb3JpdHkYCCABKBESEAoIbWF5X3dhaXQYCSABKAgiWQoMQnVuZGxlRGVtYW5kEiMKBmRlbWFuZBgBIAMoCzITLm1vYnVsYS52MS5RdWFudGl0eRIkCgZsYWJlbHMYAiADKAsyFC5tb2J1bGEudjEuTm9kZUxhYmVsInwKFFBsYWNlQnVuZGxlc1Jlc3BvbnNlEh4KBXJvb21zGAEgAygLMg8ubW9idWxhLnYxLlJvb20SDQoFbmV2ZXIYAiABKAgSDgoGcmVhc29uGAMgASgJEhYKDmxhYmVsc19hcHBsaWVkGAQgASgIEg0KBXdhaXRzGAUgASgIIhEKD0dldExvYWRzUmVxdWVzdCI2ChBHZXRMb2Fkc1Jlc3BvbnNlEiIKBWxvYWRzGAEgAygLMhMubW9idWxhLnYxLk5vZGVMb2FkIm4KCE5vZGVMb2FkEh8KA3JlZhgBIAEoCzISLm1vYnVsYS52MS5Ob2RlUmVmEiEKBGZyZWUYAiADKAsyEy5tb2J1bGEudjEuUXVhbnRpdHkSDgoGcXVldWVkGAMgASgNEg4KBmFnZV9ucxgEIAEoAyJ4CgtKb2luUmVxdWVzdBIQCghwcm90b2NvbBgBIAEoDRIOCgZzZWNyZXQYAiABKAwSFwoPc2lnbmluZ19yZXF1ZXN0GAMgASgMEh8KA3JlZhgEIAEoCzISLm1vYnVsYS52MS5Ob2RlUmVmEg0KBWJ1aWxkGAUgASgJIkcKDEpvaW5SZXNwb25zZRITCgtjZXJ0aWZpY2F0ZRgBIAEoDBIRCglhdXRob3JpdHkYAiABKAwSDwoHbm9kZV9pZBgDIAEoDCInCgxSZW5ld1JlcXVlc3QSFwoPc2lnbmluZ19yZXF1ZXN0GAEgASgMIiQKDVJlbmV3UmVzcG9uc2USEwoLY2VydGlmaWNhdGUYASABKAwqmgEKBVRhYmxlEhUKEVRBQkxFX1VOU1BFQ0lGSUVEEAASDwoLVEFCTEVfTk9ERVMQARIOCgpUQUJMRV9KT0JTEAISEAoMVEFCTEVfQUNUT1JTEAMSDwoLVEFCTEVfTkFNRVMQBBITCg9UQUJMRV9GVU5DVElPTlMQBRIOCgpUQUJMRV9LRVlTEAYSEQoNVEFCTEVfTElORUFHRRAHKqgCCglDYXVzZUtpbmQSGgoWQ0FVU0VfS0lORF9VTlNQRUNJRklFRBAAEhUKEUNBVVNFX0tJTkRfRVhJVEVEEAESFQoRQ0FVU0VfS0lORF9GQUlMRUQQAhIVChFDQVVTRV9LSU5EX0tJTExFRBADEhYKEkNBVVNFX0tJTkRfQ1JBU0hFRBAEEhgKFENBVVNFX0tJTkRfTk9ERV9MT1NUEAUSGAoUQ0FVU0VfS0lORF9KT0JfRU5ERUQQBhIbChdDQVVTRV9LSU5EX09VVF9PRl9TQ09QRRAHEh4KGkNBVVNFX0tJTkRfQ1JFQVRJT05fRkFJTEVEEAgSGQoVQ0FVU0VfS0lORF9TVVBFUlNFREVEEAkSFgoSQ0FVU0VfS0lORF9EUkFJTkVEEAoqcAoKTm9kZVN0YXR1cxIbChdOT0RFX1NUQVRVU19VTlNQRUNJRklFRBAAEhUKEU5PREVfU1RBVFVTX0FMSVZFEAESGAoUTk9ERV9TVEFUVVNfRFJBSU5JTkcQAhIUChBOT0RFX1NUQVRVU19ERUFEEAMqiAEKCUpvYlN0YXR1cxIaChZKT0JfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFgoSSk9CX1NUQVRVU19SVU5OSU5HEAESGAoUSk9CX1NUQVRVU19TVUNDRUVERUQQAhIVChFKT0JfU1RBVFVTX0ZBSUxFRBADEhYKEkpPQl9TVEFUVVNfU1RPUFBFRBAEKpEBCgtBY3RvclN0YXR1cxIcChhBQ1RPUl9TVEFUVVNfVU5TUEVDSUZJRUQQABIYChRBQ1RPUl9TVEFUVVNfUEVORElORxABEhYKEkFDVE9SX1NUQVRVU19BTElWRRACEhsKF0FDVE9SX1NUQVRVU19SRVNUQVJUSU5HEAMSFQoRQUNUT1JfU1RBVFVTX0RFQUQQBCp9CgxTZXJ2ZXJTdGF0dXMSHQoZU0VSVkVSX1NUQVRVU19VTlNQRUNJRklFRBAAEhkKFVNFUlZFUl9TVEFUVVNfSk9JTklORxABEhgKFFNFUlZFUl9TVEFUVVNfVk9USU5HEAISGQoVU0VSVkVSX1NUQVRVU19MRUFWSU5HEAMqugIKClJlc3VsdENvZGUSGwoXUkVTVUxUX0NPREVfVU5TUEVDSUZJRUQQABISCg5SRVNVTFRfQ09ERV9PSxABEiAKHFJFU1VMVF9DT0RFX0lOVkFMSURfQVJHVU1FTlQQAhIZChVSRVNVTFRfQ09ERV9OT1RfRk9VTkQQAxIeChpSRVNVTFRfQ09ERV9BTFJFQURZX0VYSVNUUxAEEhgKFFJFU1VMVF9DT0RFX0NPTkZMSUNUEAUSFQoRUkVTVUxUX0NPREVfU1RBTEUQBhIVChFSRVNVTFRfQ09ERV9FTkRFRBAHEh4KGlJFU1VMVF9DT0RFX0xJTUlUX0VYQ0VFREVEEAgSGwoXUkVTVUxUX0NPREVfV1JPTkdfU0hBUkQQCRIZChVSRVNVTFRfQ09ERV9GT1JHT1RURU4QCipfCgtDb25zaXN0ZW5jeRIbChdDT05TSVNURU5DWV9VTlNQRUNJRklFRBAAEhwKGENPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEhUKEUNPTlNJU1RFTkNZX1NUQUxFEAIqUgoJRXZlbnRUeXBlEhoKFkVWRU5UX1RZUEVfVU5TUEVDSUZJRUQQABISCg5FVkVOVF9UWVBFX1BVVBABEhUKEUVWRU5UX1RZUEVfREVMRVRFEAIygQYKE0NvbnRyb2xQbGFuZVNlcnZpY2USUgoNQXBwbHlDb21tYW5kcxIfLm1vYnVsYS52MS5BcHBseUNvbW1hbmRzUmVxdWVzdBogLm1vYnVsYS52MS5BcHBseUNvbW1hbmRzUmVzcG9uc2USSQoKR2V0UmVjb3JkcxIcLm1vYnVsYS52MS5HZXRSZWNvcmRzUmVxdWVzdBodLm1vYnVsYS52MS5HZXRSZWNvcmRzUmVzcG9uc2USTAoLTGlzdFJlY29yZHMSHS5tb2J1bGEudjEuTGlzdFJlY29yZHNSZXF1ZXN0Gh4ubW9idWxhLnYxLkxpc3RSZWNvcmRzUmVzcG9uc2USUQoMV2F0Y2hSZWNvcmRzEh4ubW9idWxhLnYxLldhdGNoUmVjb3Jkc1JlcXVlc3QaHy5tb2J1bGEudjEuV2F0Y2hSZWNvcmRzUmVzcG9uc2UwARJRCgxXYXRjaEVmZmVjdHMSHi5tb2J1bGEudjEuV2F0Y2hFZmZlY3RzUmVxdWVzdBofLm1vYnVsYS52MS5XYXRjaEVmZmVjdHNSZXNwb25zZTABEkMKCEdldFNoYXJkEhoubW9idWxhLnYxLkdldFNoYXJkUmVxdWVzdBobLm1vYnVsYS52MS5HZXRTaGFyZFJlc3BvbnNlEjcKBEJlYXQSFi5tb2J1bGEudjEuQmVhdFJlcXVlc3QaFy5tb2J1bGEudjEuQmVhdFJlc3BvbnNlEkMKCEZpbmRSb29tEhoubW9idWxhLnYxLkZpbmRSb29tUmVxdWVzdBobLm1vYnVsYS52MS5GaW5kUm9vbVJlc3BvbnNlEk8KDFBsYWNlQnVuZGxlcxIeLm1vYnVsYS52MS5QbGFjZUJ1bmRsZXNSZXF1ZXN0Gh8ubW9idWxhLnYxLlBsYWNlQnVuZGxlc1Jlc3BvbnNlEkMKCEdldExvYWRzEhoubW9idWxhLnYxLkdldExvYWRzUmVxdWVzdBobLm1vYnVsYS52MS5HZXRMb2Fkc1Jlc3BvbnNlMoUBCg5DbHVzdGVyU2VydmljZRI3CgRKb2luEhYubW9idWxhLnYxLkpvaW5SZXF1ZXN0GhcubW9idWxhLnYxLkpvaW5SZXNwb25zZRI6CgVSZW5ldxIXLm1vYnVsYS52MS5SZW5ld1JlcXVlc3QaGC5tb2J1bGEudjEuUmVuZXdSZXNwb25zZUI1WjNnaXRodWIuY29tL21vYnVsYS1kZXYvbW9idWxhL2dlbi9tb2J1bGEvdjE7bW9idWxhdjFiBnByb3RvMw", [file_mobula_v1_session, file_mobula_v1_task]);
 
 /**
- * RecordKey names a record, or the records that begin with it.
+ * RecordKey is the key of a record, or a prefix of keys.
  *
  * @generated from message mobula.v1.RecordKey
  */
@@ -123,7 +123,7 @@ export type Record = Message<"mobula.v1.Record"> & {
     case: "key";
   } | {
     /**
-     * How a task is run again.
+     * The lineage from which a task can be run again.
      *
      * @generated from field: mobula.v1.LineageRecord lineage = 7;
      */
@@ -181,7 +181,7 @@ export type Cause = Message<"mobula.v1.Cause"> & {
   kind: CauseKind;
 
   /**
-   * One sentence for a person; at most 4 KiB.
+   * One human-readable sentence; at most 4 KiB.
    *
    * @generated from field: string message = 2;
    */
@@ -237,7 +237,7 @@ export type Quantity = Message<"mobula.v1.Quantity"> & {
   fractions: bigint[];
 
   /**
-   * In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+   * In a heartbeat: the amount of the resource that the running tasks of each job hold, for at most 16 jobs.
    *
    * @generated from field: repeated mobula.v1.TaskUsage tasks = 4;
    */
@@ -335,42 +335,42 @@ export type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   status: NodeStatus;
 
   /**
-   * Address by which others reach it; at most 256 bytes.
+   * Address at which others reach it; at most 256 bytes.
    *
    * @generated from field: string address = 3;
    */
   address: string;
 
   /**
-   * Name of its machine, for people; at most 256 bytes.
+   * Name of its machine, for display; at most 256 bytes.
    *
    * @generated from field: string hostname = 4;
    */
   hostname: string;
 
   /**
-   * Build of its binary, for people; at most 256 bytes.
+   * Build of its binary, for display; at most 256 bytes.
    *
    * @generated from field: string build = 5;
    */
   build: string;
 
   /**
-   * Its node manager's process.
+   * Its node manager's process id.
    *
    * @generated from field: int32 pid = 6;
    */
   pid: number;
 
   /**
-   * What it has, by name, each name once; at most 64.
+   * Its total resources, sorted by name; at most 64. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.Quantity resources = 7;
    */
   resources: Quantity[];
 
   /**
-   * Its labels, by name, each name once; at most 64 of 256 bytes.
+   * Its labels, sorted by name; at most 64, each of at most 256 bytes. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.NodeLabel labels = 8;
    */
@@ -384,14 +384,14 @@ export type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   registeredUnixNs: bigint;
 
   /**
-   * When it died; 0 while it lives.
+   * When it died; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 10;
    */
   endedUnixNs: bigint;
 
   /**
-   * The revision at which it died; 0 while it lives.
+   * The revision at which it died; 0 while it is alive.
    *
    * @generated from field: uint64 ended_revision = 11;
    */
@@ -405,7 +405,7 @@ export type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   cause?: Cause | undefined;
 
   /**
-   * Why it is drained, for people.
+   * Why it is drained, for display.
    *
    * @generated from field: string drain_reason = 13;
    */
@@ -447,7 +447,7 @@ export type JobRecord = Message<"mobula.v1.JobRecord"> & {
   namespace: string;
 
   /**
-   * Name of the program, for people; at most 256 bytes.
+   * Name of the program, for display; at most 256 bytes.
    *
    * @generated from field: string program = 4;
    */
@@ -461,7 +461,7 @@ export type JobRecord = Message<"mobula.v1.JobRecord"> & {
   language: Language;
 
   /**
-   * The driver's process.
+   * The driver's process id.
    *
    * @generated from field: int32 pid = 6;
    */
@@ -601,14 +601,14 @@ export type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   workerId: Uint8Array;
 
   /**
-   * That process's number on its node.
+   * The process id of that worker on its node.
    *
    * @generated from field: int32 pid = 13;
    */
   pid: number;
 
   /**
-   * The spec from which it is restarted; opaque here; at most 64 KiB.
+   * The spec from which it is restarted; at most 64 KiB. The control plane does not read it.
    *
    * @generated from field: bytes spec = 14;
    */
@@ -622,14 +622,14 @@ export type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   createdUnixNs: bigint;
 
   /**
-   * When it died; 0 while it lives.
+   * When it died; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 16;
    */
   endedUnixNs: bigint;
 
   /**
-   * The revision at which it died; 0 while it lives.
+   * The revision at which it died; 0 while it is alive.
    *
    * @generated from field: uint64 ended_revision = 17;
    */
@@ -736,7 +736,7 @@ export type FunctionRecord = Message<"mobula.v1.FunctionRecord"> & {
   fingerprint: bigint;
 
   /**
-   * Language that serves it.
+   * The language of the workers that run it.
    *
    * @generated from field: mobula.v1.Language language = 4;
    */
@@ -750,7 +750,8 @@ export type FunctionRecord = Message<"mobula.v1.FunctionRecord"> & {
   signature: string;
 
   /**
-   * An encoded mobula.schema.v1.Schema, at most 1 MiB. With it the record stands for a whole module, and its name is a digest of these bytes.
+   * An encoded mobula.schema.v1.Schema, at most 1 MiB. If it is set, the record describes a whole module, and its name
+   * is a digest of these bytes.
    *
    * @generated from field: bytes schema = 6;
    */
@@ -792,7 +793,7 @@ export type KeyRecord = Message<"mobula.v1.KeyRecord"> & {
   value: Uint8Array;
 
   /**
-   * Revision of the write. It grows even when the key was deleted in between, so that comparing it is safe.
+   * The revision of the write. It increases even if the key is deleted and written again, so it is safe to compare.
    *
    * @generated from field: uint64 version = 4;
    */
@@ -813,7 +814,7 @@ export const KeyRecordSchema: GenMessage<KeyRecord> = /*@__PURE__*/
  */
 export type Will = Message<"mobula.v1.Will"> & {
   /**
-   * The encoded Value of a short object.
+   * The encoded Value of a small object.
    *
    * @generated from field: bytes value = 1;
    */
@@ -834,7 +835,7 @@ export type Will = Message<"mobula.v1.Will"> & {
   template: Uint8Array;
 
   /**
-   * The objects that it refers to, 20 bytes each. The first of a submission stands for its template.
+   * The objects that it refers to, 20 bytes each. For a submission, the first id identifies its template.
    *
    * @generated from field: bytes needs = 4;
    */
@@ -877,14 +878,15 @@ export type DetachedActor = Message<"mobula.v1.DetachedActor"> & {
   submit: Uint8Array;
 
   /**
-   * An encoded Put for each object that these refer to.
+   * An encoded Put for each object that the fields above refer to.
    *
    * @generated from field: repeated bytes puts = 4;
    */
   puts: Uint8Array[];
 
   /**
-   * The objects that these refer to and that have no Put, 20 bytes each. They are handles of other actors, or they are lost with the owner.
+   * The objects that the fields above refer to and that have no Put, 20 bytes each. They are handles of other actors,
+   * or they are lost with the owner.
    *
    * @generated from field: bytes borrowed = 5;
    */
@@ -970,7 +972,7 @@ export type LineageRecord = Message<"mobula.v1.LineageRecord"> & {
   jobId: Uint8Array;
 
   /**
-   * The piece; opaque here; at most 4 KiB.
+   * The piece; at most 4 KiB. The control plane does not read it.
    *
    * @generated from field: bytes spec = 3;
    */
@@ -991,14 +993,15 @@ export const LineageRecordSchema: GenMessage<LineageRecord> = /*@__PURE__*/
  */
 export type Command = Message<"mobula.v1.Command"> & {
   /**
-   * Number of the command at its client, from 1, never used for another command. With the client's id it is the request id.
+   * The client's sequence number for the command, from 1. It is never reused. Together with the client's id, it forms
+   * the request id.
    *
    * @generated from field: uint64 sequence = 1;
    */
   sequence: bigint;
 
   /**
-   * What to do. A state machine that does not know it halts, because skipping it would make the replicas diverge.
+   * The operation. A state machine halts at an unknown operation, because skipping it would make the replicas diverge.
    *
    * @generated from oneof mobula.v1.Command.kind
    */
@@ -1012,7 +1015,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "registerNode";
   } | {
     /**
-     * A node takes no new work.
+     * A node stops accepting new work.
      *
      * @generated from field: mobula.v1.DrainNode drain_node = 3;
      */
@@ -1044,7 +1047,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "finishJob";
   } | {
     /**
-     * An actor, and its name if it has one.
+     * Records an actor, and its name if it has one.
      *
      * @generated from field: mobula.v1.CreateActor create_actor = 7;
      */
@@ -1076,7 +1079,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "endActor";
   } | {
     /**
-     * Functions that a job serves.
+     * Records the functions that a job serves.
      *
      * @generated from field: mobula.v1.PutFunctions put_functions = 11;
      */
@@ -1100,7 +1103,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "deleteKey";
   } | {
     /**
-     * Lineage of tasks.
+     * Records the lineage of tasks.
      *
      * @generated from field: mobula.v1.PutLineage put_lineage = 14;
      */
@@ -1108,7 +1111,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "putLineage";
   } | {
     /**
-     * Lineage that nobody needs any more.
+     * Deletes lineage that is no longer needed.
      *
      * @generated from field: mobula.v1.DeleteLineage delete_lineage = 15;
      */
@@ -1116,7 +1119,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "deleteLineage";
   } | {
     /**
-     * Effects that a node has carried out.
+     * Acknowledges the effects that a node has carried out.
      *
      * @generated from field: mobula.v1.AckEffects ack_effects = 16;
      */
@@ -1124,7 +1127,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "ackEffects";
   } | {
     /**
-     * Limits of the state itself; sent by the control plane only.
+     * Sets the limits of the state. Only the control plane sends it.
      *
      * @generated from field: mobula.v1.SetLimits set_limits = 17;
      */
@@ -1132,7 +1135,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "setLimits";
   } | {
     /**
-     * Servers and shards; sent by the control plane only.
+     * Sets the servers and shards. Only the control plane sends it.
      *
      * @generated from field: mobula.v1.SetLayout set_layout = 18;
      */
@@ -1140,7 +1143,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "setLayout";
   } | {
     /**
-     * A shard gives up slots; sent by the control plane only.
+     * Removes slots from a shard. Only the control plane sends it.
      *
      * @generated from field: mobula.v1.Split split = 19;
      */
@@ -1148,7 +1151,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "split";
   } | {
     /**
-     * A new shard takes them; sent by the control plane only.
+     * Gives those slots to a new shard. Only the control plane sends it.
      *
      * @generated from field: mobula.v1.Adopt adopt = 20;
      */
@@ -1156,7 +1159,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "adopt";
   } | {
     /**
-     * A shard learns of nodes and jobs; sent by the control plane only.
+     * Copies changes of nodes and jobs to a shard. Only the control plane sends it.
      *
      * @generated from field: mobula.v1.Mirror mirror = 21;
      */
@@ -1187,15 +1190,15 @@ export const CommandSchema: GenMessage<Command> = /*@__PURE__*/
  */
 export type RegisterNode = Message<"mobula.v1.RegisterNode"> & {
   /**
-   * The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; repeating the newest epoch only
-   * updates the other fields.
+   * The node. Epoch 0 asks for the next epoch. An epoch that is older than the newest is refused as STALE. Repeating
+   * the newest epoch only updates the other fields.
    *
    * @generated from field: mobula.v1.NodeRef ref = 1;
    */
   ref?: NodeRef | undefined;
 
   /**
-   * Address by which others reach it.
+   * Address at which others reach it.
    *
    * @generated from field: string address = 2;
    */
@@ -1216,21 +1219,21 @@ export type RegisterNode = Message<"mobula.v1.RegisterNode"> & {
   build: string;
 
   /**
-   * Its node manager's process.
+   * Its node manager's process id.
    *
    * @generated from field: int32 pid = 5;
    */
   pid: number;
 
   /**
-   * What it has, sorted by name, each name once.
+   * Its total resources, sorted by name. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.Quantity resources = 6;
    */
   resources: Quantity[];
 
   /**
-   * Its labels, sorted by name, each name once.
+   * Its labels, sorted by name. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.NodeLabel labels = 7;
    */
@@ -1245,13 +1248,13 @@ export const RegisterNodeSchema: GenMessage<RegisterNode> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 18);
 
 /**
- * DrainNode stops new work on a node; the node learns it by an effect.
+ * DrainNode makes a node stop accepting new work. The node is notified by an effect.
  *
  * @generated from message mobula.v1.DrainNode
  */
 export type DrainNode = Message<"mobula.v1.DrainNode"> & {
   /**
-   * The node; epoch 0 is the newest.
+   * The node. Epoch 0 means the newest epoch.
    *
    * @generated from field: mobula.v1.NodeRef ref = 1;
    */
@@ -1273,7 +1276,7 @@ export const DrainNodeSchema: GenMessage<DrainNode> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 19);
 
 /**
- * MarkNodeDead ends an epoch of a node: its jobs fail, its actors are dead. A dead node stays dead.
+ * MarkNodeDead ends an epoch of a node: its jobs fail, and its actors are dead. A dead node stays dead.
  *
  * @generated from message mobula.v1.MarkNodeDead
  */
@@ -1286,7 +1289,7 @@ export type MarkNodeDead = Message<"mobula.v1.MarkNodeDead"> & {
   ref?: NodeRef | undefined;
 
   /**
-   * Why.
+   * Why the node died.
    *
    * @generated from field: mobula.v1.Cause cause = 2;
    */
@@ -1335,14 +1338,14 @@ export type StartJob = Message<"mobula.v1.StartJob"> & {
   language: Language;
 
   /**
-   * The driver's process.
+   * The driver's process id.
    *
    * @generated from field: int32 pid = 5;
    */
   pid: number;
 
   /**
-   * The node at which the session is; it must be alive.
+   * The node to which the driver is connected. It must be alive.
    *
    * @generated from field: mobula.v1.NodeRef node = 6;
    */
@@ -1377,7 +1380,7 @@ export type FinishJob = Message<"mobula.v1.FinishJob"> & {
   status: JobStatus;
 
   /**
-   * Why.
+   * Why the job ended.
    *
    * @generated from field: mobula.v1.Cause cause = 3;
    */
@@ -1413,7 +1416,7 @@ export type CreateActor = Message<"mobula.v1.CreateActor"> & {
   jobId: Uint8Array;
 
   /**
-   * Class.
+   * The actor's class.
    *
    * @generated from field: string class = 3;
    */
@@ -1511,7 +1514,7 @@ export type MarkActorAlive = Message<"mobula.v1.MarkActorAlive"> & {
   workerId: Uint8Array;
 
   /**
-   * That process's number.
+   * The process id of that worker.
    *
    * @generated from field: int32 pid = 5;
    */
@@ -1526,8 +1529,8 @@ export const MarkActorAliveSchema: GenMessage<MarkActorAlive> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 24);
 
 /**
- * MarkActorDead says that an incarnation ended. If the actor has restarts left and may restart, the next incarnation begins as
- * RESTARTING; else the actor is dead.
+ * MarkActorDead says that an incarnation ended. If the actor has restarts left and may restart, the next incarnation
+ * begins as RESTARTING. Otherwise the actor is dead.
  *
  * @generated from message mobula.v1.MarkActorDead
  */
@@ -1547,7 +1550,7 @@ export type MarkActorDead = Message<"mobula.v1.MarkActorDead"> & {
   incarnation: number;
 
   /**
-   * Why.
+   * Why the incarnation ended.
    *
    * @generated from field: mobula.v1.Cause cause = 3;
    */
@@ -1582,7 +1585,7 @@ export type EndActor = Message<"mobula.v1.EndActor"> & {
   actorId: Uint8Array;
 
   /**
-   * Whether it stays dead even if it has restarts left: then it is dead at once.
+   * Whether it stays dead even if it has restarts left. If so, it is marked dead immediately.
    *
    * @generated from field: bool no_restart = 2;
    */
@@ -1604,8 +1607,8 @@ export const EndActorSchema: GenMessage<EndActor> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 26);
 
 /**
- * PutFunctions records functions of a job. A name that the job has with another fingerprint or language is refused as CONFLICT,
- * and then none is recorded.
+ * PutFunctions records functions of a job. If the job already has one of the names with another fingerprint or
+ * language, the command is refused as CONFLICT, and no function is recorded.
  *
  * @generated from message mobula.v1.PutFunctions
  */
@@ -1653,7 +1656,7 @@ export type PutKey = Message<"mobula.v1.PutKey"> & {
   value: Uint8Array;
 
   /**
-   * What must hold.
+   * The precondition.
    *
    * @generated from field: mobula.v1.PutKey.Condition condition = 4;
    */
@@ -1683,13 +1686,13 @@ export const PutKeySchema: GenMessage<PutKey> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 28);
 
 /**
- * What must hold for the write to happen.
+ * Condition is the precondition of a write.
  *
  * @generated from enum mobula.v1.PutKey.Condition
  */
 export enum PutKey_Condition {
   /**
-   * Nothing.
+   * The write is unconditional.
    *
    * @generated from enum value: CONDITION_UNSPECIFIED = 0;
    */
@@ -1717,7 +1720,7 @@ export const PutKey_ConditionSchema: GenEnum<PutKey_Condition> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 28, 0);
 
 /**
- * DeleteKey deletes a key. A key that does not exist is NOT_FOUND.
+ * DeleteKey deletes a key. If the key does not exist, the result is NOT_FOUND.
  *
  * @generated from message mobula.v1.DeleteKey
  */
@@ -1737,7 +1740,7 @@ export type DeleteKey = Message<"mobula.v1.DeleteKey"> & {
   key: string;
 
   /**
-   * The version that it must have; 0 is any.
+   * The version that the key must have; 0 means any version.
    *
    * @generated from field: uint64 version = 3;
    */
@@ -1759,7 +1762,7 @@ export const DeleteKeySchema: GenMessage<DeleteKey> = /*@__PURE__*/
  */
 export type InheritActor = Message<"mobula.v1.InheritActor"> & {
   /**
-   * The actor, 16 bytes. It must have a restart left, and its name must still lead to it.
+   * The actor, 16 bytes. It must have a restart left, and its name must still refer to it.
    *
    * @generated from field: bytes actor_id = 1;
    */
@@ -1808,7 +1811,7 @@ export const InheritActorSchema: GenMessage<InheritActor> = /*@__PURE__*/
  */
 export type PutLineage = Message<"mobula.v1.PutLineage"> & {
   /**
-   * The records; at most 4,096. Their jobs must be running. Each shard takes all of its records or none.
+   * The records; at most 4,096. Their jobs must be running. Each shard stores all of its records or none.
    *
    * @generated from field: repeated mobula.v1.LineageRecord records = 1;
    */
@@ -1829,7 +1832,7 @@ export const PutLineageSchema: GenMessage<PutLineage> = /*@__PURE__*/
  */
 export type DeleteLineage = Message<"mobula.v1.DeleteLineage"> & {
   /**
-   * The tasks, 16 bytes each, one after the other; at most 4,096.
+   * The tasks, 16 bytes each, concatenated; at most 4,096.
    *
    * @generated from field: bytes task_ids = 1;
    */
@@ -1844,7 +1847,7 @@ export const DeleteLineageSchema: GenMessage<DeleteLineage> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 32);
 
 /**
- * AckEffects says that a node has carried out its effects up to one.
+ * AckEffects confirms that a node has carried out its effects, up to and including `through`.
  *
  * @generated from message mobula.v1.AckEffects
  */
@@ -1857,7 +1860,7 @@ export type AckEffects = Message<"mobula.v1.AckEffects"> & {
   node?: NodeRef | undefined;
 
   /**
-   * The last effect; only those of its shard are acknowledged.
+   * The id of the last effect. Only effects of the same shard are acknowledged.
    *
    * @generated from field: uint64 through = 2;
    */
@@ -1872,8 +1875,8 @@ export const AckEffectsSchema: GenMessage<AckEffects> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 33);
 
 /**
- * StateLimits bound what the state keeps. They are part of the state, and change only by a command, because replicas that pruned differently would
- * diverge.
+ * StateLimits limit the size of the state. They are part of the state, and change only by a command, because replicas
+ * that pruned differently would diverge.
  *
  * @generated from message mobula.v1.StateLimits
  */
@@ -1900,56 +1903,57 @@ export type StateLimits = Message<"mobula.v1.StateLimits"> & {
   deadActors: number;
 
   /**
-   * Clients whose request ids are remembered; the one that was silent longest is forgotten first.
+   * The maximum number of clients whose request ids are kept. The least recently active client is evicted first.
    *
    * @generated from field: uint32 clients = 4;
    */
   clients: number;
 
   /**
-   * Results remembered for each client.
+   * The maximum number of results that are kept for each client.
    *
    * @generated from field: uint32 results_per_client = 5;
    */
   resultsPerClient: number;
 
   /**
-   * Bytes of keys and values; more is refused as LIMIT_EXCEEDED.
+   * The maximum bytes of keys and values. A command that exceeds it is refused as LIMIT_EXCEEDED.
    *
    * @generated from field: uint64 key_bytes = 6;
    */
   keyBytes: bigint;
 
   /**
-   * Bytes of lineage; more is refused as LIMIT_EXCEEDED.
+   * The maximum bytes of lineage. A command that exceeds it is refused as LIMIT_EXCEEDED.
    *
    * @generated from field: uint64 lineage_bytes = 7;
    */
   lineageBytes: bigint;
 
   /**
-   * Effects that may wait; a command that would add more is refused as LIMIT_EXCEEDED.
+   * The maximum number of pending effects. A command that exceeds it is refused as LIMIT_EXCEEDED.
    *
    * @generated from field: uint32 effects = 8;
    */
   effects: number;
 
   /**
-   * Actors that are not dead; more are refused as LIMIT_EXCEEDED.
+   * The maximum number of actors that are not dead. A command that exceeds it is refused as LIMIT_EXCEEDED.
    *
    * @generated from field: uint32 live_actors = 9;
    */
   liveActors: number;
 
   /**
-   * Functions of one job; more are refused as LIMIT_EXCEEDED.
+   * The maximum number of functions of one job. A command that exceeds it is refused as LIMIT_EXCEEDED.
    *
    * @generated from field: uint32 functions_per_job = 10;
    */
   functionsPerJob: number;
 
   /**
-   * Results remembered for all clients together; beyond it the client that was silent longest is forgotten.
+   * The maximum number of results that are kept for all clients together. Above it, the least recently active client is
+   * evicted.
    *
    * @generated from field: uint32 results = 11;
    */
@@ -1970,7 +1974,7 @@ export const StateLimitsSchema: GenMessage<StateLimits> = /*@__PURE__*/
  */
 export type SetLimits = Message<"mobula.v1.SetLimits"> & {
   /**
-   * The new limits, all of them.
+   * The complete set of new limits.
    *
    * @generated from field: mobula.v1.StateLimits limits = 1;
    */
@@ -2047,14 +2051,14 @@ export type Layout = Message<"mobula.v1.Layout"> & {
   servers: ServerRecord[];
 
   /**
-   * Ids of the servers that were removed last, oldest first.
+   * Ids of the servers that were most recently removed, oldest first.
    *
    * @generated from field: repeated string removed = 3;
    */
   removed: string[];
 
   /**
-   * The shards beside shard 0, from shard 1.
+   * The shards other than shard 0, starting with shard 1.
    *
    * @generated from field: repeated mobula.v1.ShardRecord shards = 4;
    */
@@ -2166,7 +2170,7 @@ export type Adopt = Message<"mobula.v1.Adopt"> & {
   part: bigint;
 
   /**
-   * The records. A header ends the adoption, and the shard serves.
+   * The records. A header completes the adoption, and the shard then starts serving.
    *
    * @generated from field: repeated mobula.v1.SnapshotRecord records = 3;
    */
@@ -2208,7 +2212,7 @@ export type Mirror = Message<"mobula.v1.Mirror"> & {
   partial: boolean;
 
   /**
-   * The limits of shard 0, which hold for each shard.
+   * The limits of shard 0, which apply to each shard.
    *
    * @generated from field: mobula.v1.StateLimits limits = 4;
    */
@@ -2236,7 +2240,7 @@ export type CommandResult = Message<"mobula.v1.CommandResult"> & {
   code: ResultCode;
 
   /**
-   * One sentence for a person; empty when it is OK.
+   * One human-readable sentence; empty when it is OK.
    *
    * @generated from field: string message = 2;
    */
@@ -2300,13 +2304,13 @@ export const CommandResultSchema: GenMessage<CommandResult> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 43);
 
 /**
- * Batch is commands of one client, applied in order.
+ * Batch is a list of commands from one client, which are applied in order.
  *
  * @generated from message mobula.v1.Batch
  */
 export type Batch = Message<"mobula.v1.Batch"> & {
   /**
-   * The client, 16 random bytes, new at each start of the client.
+   * The client's id: 16 random bytes, which the client generates each time it starts.
    *
    * @generated from field: bytes client_id = 1;
    */
@@ -2369,7 +2373,8 @@ export type LogEntry = Message<"mobula.v1.LogEntry"> & {
   version: number;
 
   /**
-   * The leader's clock when it proposed the entry, Unix time in nanoseconds; the only time that the state machine knows.
+   * The leader's clock when it proposed the entry, Unix time in nanoseconds. It is the only time that the state machine
+   * knows.
    *
    * @generated from field: int64 time_unix_ns = 2;
    */
@@ -2411,13 +2416,13 @@ export type Effect = Message<"mobula.v1.Effect"> & {
   node?: NodeRef | undefined;
 
   /**
-   * What to do.
+   * The action.
    *
    * @generated from oneof mobula.v1.Effect.kind
    */
   kind: {
     /**
-     * Take no new work.
+     * Accept no new work.
      *
      * @generated from field: mobula.v1.DrainEffect drain = 3;
      */
@@ -2450,7 +2455,7 @@ export const EffectSchema: GenMessage<Effect> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 47);
 
 /**
- * DrainEffect tells a node to take no new work.
+ * DrainEffect tells a node to accept no new work.
  *
  * @generated from message mobula.v1.DrainEffect
  */
@@ -2484,7 +2489,7 @@ export type EndActorEffect = Message<"mobula.v1.EndActorEffect"> & {
   actorId: Uint8Array;
 
   /**
-   * The incarnation; a newer one is left alone.
+   * The incarnation to stop. A newer incarnation is not affected.
    *
    * @generated from field: uint32 incarnation = 2;
    */
@@ -2540,14 +2545,14 @@ export type ClientRecord = Message<"mobula.v1.ClientRecord"> & {
   clientId: Uint8Array;
 
   /**
-   * No command up to this sequence number is applied any more; its result is forgotten.
+   * Commands up to this sequence number are no longer applied, and their results are no longer kept.
    *
    * @generated from field: uint64 floor = 2;
    */
   floor: bigint;
 
   /**
-   * When the client was last heard, as a count of batches.
+   * When the client was last active, as a count of applied batches.
    *
    * @generated from field: uint64 last_batch = 3;
    */
@@ -2582,7 +2587,7 @@ export type ResultRecord = Message<"mobula.v1.ResultRecord"> & {
   clientId: Uint8Array;
 
   /**
-   * The command.
+   * The command's sequence number.
    *
    * @generated from field: uint64 sequence = 2;
    */
@@ -2604,7 +2609,7 @@ export const ResultRecordSchema: GenMessage<ResultRecord> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 52);
 
 /**
- * StateHeader is what the state keeps beside its tables.
+ * StateHeader is the part of the state that is not in its tables.
  *
  * @generated from message mobula.v1.StateHeader
  */
@@ -2617,7 +2622,7 @@ export type StateHeader = Message<"mobula.v1.StateHeader"> & {
   shard: number;
 
   /**
-   * The slots that the shard owns, one bit each, the lowest bit of the first byte for slot 0; 32 bytes.
+   * A bitmap of the slots that the shard owns, 32 bytes. Slot 0 is the lowest bit of the first byte.
    *
    * @generated from field: bytes slots = 2;
    */
@@ -2652,14 +2657,14 @@ export type StateHeader = Message<"mobula.v1.StateHeader"> & {
   limits?: StateLimits | undefined;
 
   /**
-   * Jobs that ended and whose lineage is still being dropped, 16 bytes each, one after the other, oldest first.
+   * Jobs that ended and whose lineage is still being dropped, 16 bytes each, concatenated, oldest first.
    *
    * @generated from field: bytes sweeping_jobs = 7;
    */
   sweepingJobs: Uint8Array;
 
   /**
-   * Shard 0: servers and shards.
+   * In shard 0: the servers and shards.
    *
    * @generated from field: mobula.v1.Layout layout = 8;
    */
@@ -2673,14 +2678,14 @@ export type StateHeader = Message<"mobula.v1.StateHeader"> & {
   clusterRevision: bigint;
 
   /**
-   * A shard without slots: the attempt that it is adopting.
+   * In a shard that has no slots yet: the Adopt.attempt that is in progress.
    *
    * @generated from field: uint64 adopt_attempt = 10;
    */
   adoptAttempt: bigint;
 
   /**
-   * How many parts of that attempt it has.
+   * The number of parts of that attempt that have arrived.
    *
    * @generated from field: uint64 adopt_parts = 11;
    */
@@ -2701,7 +2706,7 @@ export const StateHeaderSchema: GenMessage<StateHeader> = /*@__PURE__*/
  */
 export type SnapshotRecord = Message<"mobula.v1.SnapshotRecord"> & {
   /**
-   * What the frame holds; the header is first and the trailer last.
+   * The content of the frame. The first frame is the header, and the last frame is the trailer.
    *
    * @generated from oneof mobula.v1.SnapshotRecord.kind
    */
@@ -2739,7 +2744,7 @@ export type SnapshotRecord = Message<"mobula.v1.SnapshotRecord"> & {
     case: "result";
   } | {
     /**
-     * An effect that waits.
+     * A pending effect.
      *
      * @generated from field: mobula.v1.Effect effect = 5;
      */
@@ -2747,7 +2752,7 @@ export type SnapshotRecord = Message<"mobula.v1.SnapshotRecord"> & {
     case: "effect";
   } | {
     /**
-     * The end.
+     * The trailer.
      *
      * @generated from field: mobula.v1.SnapshotTrailer trailer = 6;
      */
@@ -2755,7 +2760,7 @@ export type SnapshotRecord = Message<"mobula.v1.SnapshotRecord"> & {
     case: "trailer";
   } | {
     /**
-     * One of the last changes of nodes and jobs, which shard 0 keeps for the other shards.
+     * One of the recent changes of nodes and jobs, which shard 0 keeps for the other shards.
      *
      * @generated from field: mobula.v1.RecordEvent journal = 7;
      */
@@ -2821,7 +2826,7 @@ export const ApplyCommandsRequestSchema: GenMessage<ApplyCommandsRequest> = /*@_
   messageDesc(file_mobula_v1_controlplane, 56);
 
 /**
- * ApplyCommandsResponse answers it.
+ * ApplyCommandsResponse answers ApplyCommandsRequest.
  *
  * @generated from message mobula.v1.ApplyCommandsResponse
  */
@@ -2870,13 +2875,13 @@ export const GetRecordsRequestSchema: GenMessage<GetRecordsRequest> = /*@__PURE_
   messageDesc(file_mobula_v1_controlplane, 58);
 
 /**
- * GetRecordsResponse answers it.
+ * GetRecordsResponse answers GetRecordsRequest.
  *
  * @generated from message mobula.v1.GetRecordsResponse
  */
 export type GetRecordsResponse = Message<"mobula.v1.GetRecordsResponse"> & {
   /**
-   * One for each key, in the order of the keys; without a kind where there is no such record.
+   * One record for each key, in the order of the keys. If a record does not exist, its `kind` is not set.
    *
    * @generated from field: repeated mobula.v1.Record records = 1;
    */
@@ -2940,14 +2945,14 @@ export type ListRecordsRequest = Message<"mobula.v1.ListRecordsRequest"> & {
   liveOnly: boolean;
 
   /**
-   * Jobs and actors: only those of this job, 16 bytes; empty for all.
+   * For jobs and actors: only the records of this job, 16 bytes; empty for all.
    *
    * @generated from field: bytes job_id = 6;
    */
   jobId: Uint8Array;
 
   /**
-   * Keys: whether the values are left out.
+   * For keys: whether the values are left out.
    *
    * @generated from field: bool keys_only = 7;
    */
@@ -2962,7 +2967,7 @@ export const ListRecordsRequestSchema: GenMessage<ListRecordsRequest> = /*@__PUR
   messageDesc(file_mobula_v1_controlplane, 60);
 
 /**
- * ListRecordsResponse answers it.
+ * ListRecordsResponse answers ListRecordsRequest.
  *
  * @generated from message mobula.v1.ListRecordsResponse
  */
@@ -3010,7 +3015,8 @@ export type WatchRecordsRequest = Message<"mobula.v1.WatchRecordsRequest"> & {
   prefix?: RecordKey | undefined;
 
   /**
-   * Begin after this revision, to resume a watch; it fails with OUT_OF_RANGE when that is too old to be known. 0 begins with the next change.
+   * Resumes a watch after this revision. If the revision is too old, the call fails with OUT_OF_RANGE. With 0, the
+   * watch begins with the next change.
    *
    * @generated from field: uint64 after_revision = 2;
    */
@@ -3024,8 +3030,8 @@ export type WatchRecordsRequest = Message<"mobula.v1.WatchRecordsRequest"> & {
   includeExisting: boolean;
 
   /**
-   * Actors are watched shard by shard, and where there are several this must say which. An actor that moves to a new shard is
-   * deleted in the old one. All other tables are in shard 0.
+   * The shard whose actors are watched. It is required for actors if there are several shards. An actor that moves to a
+   * new shard is deleted in the old shard. All other tables are in shard 0.
    *
    * @generated from field: optional uint32 shard = 4;
    */
@@ -3096,7 +3102,7 @@ export type RecordEvent = Message<"mobula.v1.RecordEvent"> & {
   type: EventType;
 
   /**
-   * Which record.
+   * The key of the record.
    *
    * @generated from field: mobula.v1.RecordKey key = 2;
    */
@@ -3307,13 +3313,13 @@ export const BeatRequestSchema: GenMessage<BeatRequest> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 69);
 
 /**
- * BeatResponse answers it.
+ * BeatResponse answers BeatRequest.
  *
  * @generated from message mobula.v1.BeatResponse
  */
 export type BeatResponse = Message<"mobula.v1.BeatResponse"> & {
   /**
-   * How long after this heartbeat the node is declared dead, in nanoseconds; 0 is never.
+   * How long after this heartbeat the node is declared dead, in nanoseconds; 0 means never.
    *
    * @generated from field: int64 lease_ns = 1;
    */
@@ -3335,7 +3341,7 @@ export const BeatResponseSchema: GenMessage<BeatResponse> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 70);
 
 /**
- * FindRoomRequest describes work that looks for a node.
+ * FindRoomRequest describes work that needs a node.
  *
  * @generated from message mobula.v1.FindRoomRequest
  */
@@ -3348,7 +3354,8 @@ export type FindRoomRequest = Message<"mobula.v1.FindRoomRequest"> & {
   from?: NodeRef | undefined;
 
   /**
-   * What one task needs, by name as in NodeRecord.resources: "CPU", "GPU", "memory" and custom names; each name once, at most 64.
+   * The resources that one task needs; at most 64. The names are as in NodeRecord.resources: "CPU", "GPU", "memory" and
+   * custom names. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.Quantity demand = 2;
    */
@@ -3383,7 +3390,8 @@ export type FindRoomRequest = Message<"mobula.v1.FindRoomRequest"> & {
   nodes: number;
 
   /**
-   * How many such tasks wait; 0 is 1. Capacity for that many is set aside for the caller until the nodes' next heartbeats.
+   * How many such tasks wait; 0 means 1. Capacity for that many is set aside for the caller until the nodes' next
+   * heartbeats.
    *
    * @generated from field: uint32 tasks = 7;
    */
@@ -3439,14 +3447,14 @@ export type Room = Message<"mobula.v1.Room"> & {
   address: string;
 
   /**
-   * Name of its machine, for people.
+   * Name of its machine, for display.
    *
    * @generated from field: string hostname = 3;
    */
   hostname: string;
 
   /**
-   * How many of the tasks would fit now; 0: it could run them, but not now.
+   * How many of the tasks would fit now. 0 means that the node could run them, but has no free capacity now.
    *
    * @generated from field: uint32 tasks = 4;
    */
@@ -3474,7 +3482,7 @@ export type PlaceBundlesRequest = Message<"mobula.v1.PlaceBundlesRequest"> & {
   from?: NodeRef | undefined;
 
   /**
-   * What the bundles need, from 1 to 16,384; at most 1,024 different resources.
+   * The demands of 1 to 16,384 bundles, with at most 1,024 different resources.
    *
    * @generated from field: repeated mobula.v1.BundleDemand bundles = 2;
    */
@@ -3503,7 +3511,8 @@ export type PlaceBundlesRequest = Message<"mobula.v1.PlaceBundlesRequest"> & {
   taken: Uint8Array[];
 
   /**
-   * The group, 16 bytes. If it does not fit, it goes before groups with a lower priority for as long as the request is repeated.
+   * The group, 16 bytes. If it does not fit, it takes precedence over groups with a lower priority for as long as the
+   * request is repeated.
    *
    * @generated from field: bytes placement_group_id = 6;
    */
@@ -3545,7 +3554,7 @@ export const PlaceBundlesRequestSchema: GenMessage<PlaceBundlesRequest> = /*@__P
  */
 export type BundleDemand = Message<"mobula.v1.BundleDemand"> & {
   /**
-   * By name as in NodeRecord.resources, each name once; at most 64.
+   * The resources, named as in NodeRecord.resources; at most 64. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.Quantity demand = 1;
    */
@@ -3567,14 +3576,14 @@ export const BundleDemandSchema: GenMessage<BundleDemand> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 75);
 
 /**
- * PlaceBundlesResponse has a place for every bundle, or for none.
+ * PlaceBundlesResponse has a node for every bundle, or for none.
  *
  * @generated from message mobula.v1.PlaceBundlesResponse
  */
 export type PlaceBundlesResponse = Message<"mobula.v1.PlaceBundlesResponse"> & {
   /**
-   * One for each bundle, in their order, with tasks set to 1; empty if the bundles do not fit now. The capacity is set aside until
-   * the nodes' next heartbeats.
+   * One node for each bundle, in the order of the bundles, with tasks set to 1; empty if the bundles do not fit now.
+   * The capacity is set aside until the nodes' next heartbeats.
    *
    * @generated from field: repeated mobula.v1.Room rooms = 1;
    */
@@ -3617,7 +3626,7 @@ export const PlaceBundlesResponseSchema: GenMessage<PlaceBundlesResponse> = /*@_
   messageDesc(file_mobula_v1_controlplane, 76);
 
 /**
- * GetLoadsRequest asks what the nodes have free.
+ * GetLoadsRequest asks for the free resources of the nodes.
  *
  * @generated from message mobula.v1.GetLoadsRequest
  */
@@ -3638,7 +3647,7 @@ export const GetLoadsRequestSchema: GenMessage<GetLoadsRequest> = /*@__PURE__*/
  */
 export type GetLoadsResponse = Message<"mobula.v1.GetLoadsResponse"> & {
   /**
-   * The nodes, in no order.
+   * The nodes, in no particular order.
    *
    * @generated from field: repeated mobula.v1.NodeLoad loads = 1;
    */
@@ -3666,7 +3675,7 @@ export type NodeLoad = Message<"mobula.v1.NodeLoad"> & {
   ref?: NodeRef | undefined;
 
   /**
-   * What it has free.
+   * Its free resources.
    *
    * @generated from field: repeated mobula.v1.Quantity free = 2;
    */
@@ -3715,21 +3724,21 @@ export type JoinRequest = Message<"mobula.v1.JoinRequest"> & {
   secret: Uint8Array;
 
   /**
-   * Certificate signing request in DER; its key is that of the node, and all else in it is ignored. At most 4 KiB.
+   * A certificate signing request in DER, at most 4 KiB. It has the node's key. Its other content is ignored.
    *
    * @generated from field: bytes signing_request = 3;
    */
   signingRequest: Uint8Array;
 
   /**
-   * The id and epoch of the joining node. ALREADY_EXISTS: another process is that node.
+   * The id and epoch of the joining node. If another process runs as that node, the call fails with ALREADY_EXISTS.
    *
    * @generated from field: mobula.v1.NodeRef ref = 4;
    */
   ref?: NodeRef | undefined;
 
   /**
-   * Build of its binary, for people.
+   * Build of its binary, for display.
    *
    * @generated from field: string build = 5;
    */
@@ -3910,7 +3919,7 @@ export enum CauseKind {
   EXITED = 1,
 
   /**
-   * The program said that it failed.
+   * The program reported a failure.
    *
    * @generated from enum value: CAUSE_KIND_FAILED = 2;
    */
@@ -3993,14 +4002,14 @@ export enum NodeStatus {
   UNSPECIFIED = 0,
 
   /**
-   * It takes work.
+   * It accepts work.
    *
    * @generated from enum value: NODE_STATUS_ALIVE = 1;
    */
   ALIVE = 1,
 
   /**
-   * It takes no new work.
+   * It accepts no new work.
    *
    * @generated from enum value: NODE_STATUS_DRAINING = 2;
    */
@@ -4144,7 +4153,7 @@ export enum ServerStatus {
   VOTING = 2,
 
   /**
-   * It is being taken out of the shards.
+   * It is being removed from the shards.
    *
    * @generated from enum value: SERVER_STATUS_LEAVING = 3;
    */
@@ -4171,7 +4180,7 @@ export enum ResultCode {
   UNSPECIFIED = 0,
 
   /**
-   * Done.
+   * The command has succeeded.
    *
    * @generated from enum value: RESULT_CODE_OK = 1;
    */
@@ -4185,7 +4194,7 @@ export enum ResultCode {
   INVALID_ARGUMENT = 2,
 
   /**
-   * What it names does not exist.
+   * A record that the command names does not exist.
    *
    * @generated from enum value: RESULT_CODE_NOT_FOUND = 3;
    */
@@ -4227,7 +4236,7 @@ export enum ResultCode {
   LIMIT_EXCEEDED = 8,
 
   /**
-   * This shard does not own a slot that the command, or one before it in its batch, touches. Clients never see it.
+   * This shard does not own a slot that the command, or an earlier command of its batch, touches. Clients never see it.
    *
    * @generated from enum value: RESULT_CODE_WRONG_SHARD = 9;
    */
@@ -4324,8 +4333,9 @@ export const EventTypeSchema: GenEnum<EventType> = /*@__PURE__*/
  */
 export const ControlPlaneService: GenService<{
   /**
-   * ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
-   * it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
+   * ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop
+   * those after it. The call may be repeated with the same request ids after any error, because no command is applied
+   * twice.
    *
    * @generated from rpc mobula.v1.ControlPlaneService.ApplyCommands
    */
@@ -4335,7 +4345,7 @@ export const ControlPlaneService: GenService<{
     output: typeof ApplyCommandsResponseSchema;
   },
   /**
-   * GetRecords reads records by key, those of one shard at one revision.
+   * GetRecords reads records by key. All records of one shard are read at the same revision.
    *
    * @generated from rpc mobula.v1.ControlPlaneService.GetRecords
    */
@@ -4408,7 +4418,8 @@ export const ControlPlaneService: GenService<{
     output: typeof FindRoomResponseSchema;
   },
   /**
-   * PlaceBundles says to which nodes the bundles of a placement group should go. It reserves nothing: the nodes do.
+   * PlaceBundles selects nodes for the bundles of a placement group. It reserves nothing, because the nodes make the
+   * reservations.
    *
    * @generated from rpc mobula.v1.ControlPlaneService.PlaceBundles
    */
@@ -4431,7 +4442,8 @@ export const ControlPlaneService: GenService<{
   serviceDesc(file_mobula_v1_controlplane, 0);
 
 /**
- * ClusterService is how nodes become members of a cluster. The node that has the cluster's authority serves it, over TLS.
+ * ClusterService admits nodes to a cluster. Every server has the cluster's certificate authority, and serves this
+ * service over TLS.
  *
  * @generated from service mobula.v1.ClusterService
  */

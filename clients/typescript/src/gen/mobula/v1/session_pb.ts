@@ -2,9 +2,9 @@
 // @generated from file mobula/v1/session.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol.md states frames,
-// states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
-// (fields of type bytes), so that the node forwards them without encoding them again.
+// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol/
+// specifies the frames, states, credits and acknowledgements, and this file is their schema. Values are sent inside
+// frames as encoded Value messages (fields of type bytes), so that the node forwards them without encoding them again.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -41,7 +41,8 @@ export type FunctionInfo = Message<"mobula.v1.FunctionInfo"> & {
   fingerprint: bigint;
 
   /**
-   * Parameters and results, then a line for each structure, as Template.contract writes them; may be empty. The cluster keeps it for people and tools.
+   * The parameters and results, followed by a line for each structure, in the format of Template.contract. It may be
+   * empty. The cluster stores it for display and for tools.
    *
    * @generated from field: string signature = 3;
    */
@@ -56,7 +57,8 @@ export const FunctionInfoSchema: GenMessage<FunctionInfo> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 0);
 
 /**
- * Hello opens a session. A driver that serves functions from its own executable sends that executable's descriptor beside it.
+ * Hello opens a session. A driver that serves functions from its own executable attaches the executable's file
+ * descriptor to this frame.
  *
  * @generated from message mobula.v1.Hello
  */
@@ -69,14 +71,14 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   protocolVersion: number;
 
   /**
-   * Build of the client, for people.
+   * Build of the client, for display.
    *
    * @generated from field: string build = 2;
    */
   build: string;
 
   /**
-   * What the client is.
+   * The client's role.
    *
    * @generated from field: mobula.v1.Role role = 3;
    */
@@ -104,21 +106,21 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   language: Language;
 
   /**
-   * Version of the language, for people and for values that depend on it.
+   * Version of the language, for display and for values that depend on it.
    *
    * @generated from field: string language_version = 7;
    */
   languageVersion: string;
 
   /**
-   * Name of the program, for people; a driver's job carries it.
+   * Name of the program, for display. For a driver, it is recorded with the job.
    *
    * @generated from field: string program = 8;
    */
   program: string;
 
   /**
-   * Namespace of the job; empty makes an anonymous one.
+   * Namespace of the job. If it is empty, the job gets an anonymous namespace.
    *
    * @generated from field: string namespace = 9;
    */
@@ -132,22 +134,23 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   functions: FunctionInfo[];
 
   /**
-   * Bytes of results that the node may push before more credit comes.
+   * Bytes of results that the node may push before more credit arrives.
    *
    * @generated from field: uint64 result_credit_bytes = 11;
    */
   resultCreditBytes: bigint;
 
   /**
-   * Whether the executable's descriptor comes beside this frame.
+   * Whether the executable's file descriptor is attached to this frame.
    *
    * @generated from field: bool has_executable = 12;
    */
   hasExecutable: boolean;
 
   /**
-   * How workers of this driver are started, for a language that has no program of its own: Python's interpreter (an absolute path) and the
-   * arguments that go before "-P -m mobula._zygote". What the interpreter needs to find mobula and the user's modules is in worker_env.
+   * The command that starts this driver's workers, for an interpreted language. For Python, it is the absolute path of
+   * the interpreter, and the arguments that go before "-P -m mobula._zygote". For TypeScript, it is the interpreter and
+   * all its arguments. worker_env has the variables that the interpreter needs to find mobula and the user's modules.
    *
    * @generated from field: repeated string worker_args = 13;
    */
@@ -182,7 +185,7 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   ownsNode: boolean;
 
   /**
-   * Whether log lines of workers are wanted.
+   * Whether the client wants to receive the output of workers.
    *
    * @generated from field: bool wants_logs = 18;
    */
@@ -210,7 +213,7 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   jobId: Uint8Array;
 
   /**
-   * Address of the node that says hello, where the bytes of its values are fetched, when the role is node.
+   * The sender's address, when the role is node. The receiver fetches the sender's values from there.
    *
    * @generated from field: string address = 22;
    */
@@ -224,7 +227,8 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   sendsExecutable: boolean;
 
   /**
-   * SHA-256 of the job's executable, when the role is node: a node that has it from another job does not fetch it. Empty: it is fetched.
+   * SHA-256 of the job's executable, when the role is node. If the receiver already has that executable from another
+   * job, it does not fetch it. If the hash is empty, the receiver always fetches the executable.
    *
    * @generated from field: bytes executable_hash = 24;
    */
@@ -246,7 +250,8 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   driverNodeAddress: string;
 
   /**
-   * Whether the sender has lost the node that brought the job to it, and asks the driver's node to take that place. The driver's node refuses if the job has ended.
+   * Whether the sender has lost the node that brought the job to it, and asks the driver's node to replace the lost
+   * node. The driver's node refuses if the job has ended.
    *
    * @generated from field: bool replaces_home = 27;
    */
@@ -339,62 +344,62 @@ export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 1);
 
 /**
- * Limits that hold on both sides; docs/internals/protocol.md has the table of defaults.
+ * Limits apply to both sides of a session. docs/reference/limits.md lists the defaults.
  *
  * @generated from message mobula.v1.Limits
  */
 export type Limits = Message<"mobula.v1.Limits"> & {
   /**
-   * Longest payload of a frame in bytes.
+   * The maximum size of a frame's payload in bytes.
    *
    * @generated from field: uint32 frame_bytes = 1;
    */
   frameBytes: number;
 
   /**
-   * Longest value that goes inline in bytes.
+   * The maximum size of an inline value in bytes.
    *
    * @generated from field: uint32 inline_bytes = 2;
    */
   inlineBytes: number;
 
   /**
-   * Longest name in bytes.
+   * The maximum length of a name in bytes.
    *
    * @generated from field: uint32 name_bytes = 3;
    */
   nameBytes: number;
 
   /**
-   * Most arguments of a call.
+   * The maximum number of arguments of a call.
    *
    * @generated from field: uint32 args = 4;
    */
   args: number;
 
   /**
-   * Most results of a call.
+   * The maximum number of results of a call.
    *
    * @generated from field: uint32 returns = 5;
    */
   returns: number;
 
   /**
-   * Most refs inside one value.
+   * The maximum number of refs inside one value.
    *
    * @generated from field: uint32 refs_per_value = 6;
    */
   refsPerValue: number;
 
   /**
-   * Most bytes of specs and inline values that a job may have at the node.
+   * The maximum bytes of specs and inline values that a job may have at the node.
    *
    * @generated from field: uint64 job_bytes = 7;
    */
   jobBytes: bigint;
 
   /**
-   * Most tasks that a job may have at the node.
+   * The maximum number of tasks that a job may have at the node.
    *
    * @generated from field: uint64 job_tasks = 8;
    */
@@ -450,28 +455,28 @@ export type Welcome = Message<"mobula.v1.Welcome"> & {
   idRoot: Uint8Array;
 
   /**
-   * Build of the node, for people.
+   * Build of the node, for display.
    *
    * @generated from field: string build = 5;
    */
   build: string;
 
   /**
-   * Limits.
+   * The limits of the session.
    *
    * @generated from field: mobula.v1.Limits limits = 6;
    */
   limits?: Limits | undefined;
 
   /**
-   * Bytes of Submit and Put frames that may be sent before more credit comes.
+   * Bytes of Submit and Put frames that may be sent before more credit arrives.
    *
    * @generated from field: uint64 credit_bytes = 7;
    */
   creditBytes: bigint;
 
   /**
-   * Number of Submit and Put frames likewise.
+   * The number of Submit and Put frames that may be sent before more credit arrives.
    *
    * @generated from field: uint64 credit_count = 8;
    */
@@ -485,7 +490,7 @@ export type Welcome = Message<"mobula.v1.Welcome"> & {
   namespace: string;
 
   /**
-   * Address by which others reach this node.
+   * Address at which others reach this node.
    *
    * @generated from field: string address = 10;
    */
@@ -499,7 +504,7 @@ export type Welcome = Message<"mobula.v1.Welcome"> & {
   nodePid: number;
 
   /**
-   * To a worker: bytes of items of streams that it may yield before more credit comes; 0 means no limit.
+   * To a worker: bytes of stream items that it may yield before more credit arrives; 0 means no limit.
    *
    * @generated from field: uint64 item_credit_bytes = 12;
    */
@@ -590,7 +595,7 @@ export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
  */
 export type Refused = Message<"mobula.v1.Refused"> & {
   /**
-   * Why, and what to do.
+   * Why the session was refused, and what the user can do.
    *
    * @generated from field: mobula.v1.ErrorValue error = 1;
    */
@@ -618,15 +623,15 @@ export type Goodbye = Message<"mobula.v1.Goodbye"> & {
   reason: string;
 
   /**
-   * To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
-   * From a driver: the unhandled error that makes the program close its session. The job then fails with that error's message.
+   * To a driver whose job was stopped: the error with which all its pending and later requests fail. From a driver: the
+   * unhandled error that makes the program close its session. The job then fails with that error's message.
    *
    * @generated from field: mobula.v1.ErrorValue error = 2;
    */
   error?: ErrorValue | undefined;
 
   /**
-   * From a driver without an error: the program exits before its end, with a status that the client cannot see.
+   * From a driver without an error: the program exits early, with a status that the client cannot see.
    *
    * @generated from field: bool exit_status_unknown = 3;
    */
@@ -641,13 +646,13 @@ export const GoodbyeSchema: GenMessage<Goodbye> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 5);
 
 /**
- * CallSite numbers a place in the source from which calls are submitted.
+ * CallSite assigns a number to a source location from which calls are submitted.
  *
  * @generated from message mobula.v1.CallSite
  */
 export type CallSite = Message<"mobula.v1.CallSite"> & {
   /**
-   * Chosen by the sender, from 1, dense.
+   * The number, which the sender chooses. Numbers start at 1 and have no gaps.
    *
    * @generated from field: uint32 id = 1;
    */
@@ -675,22 +680,22 @@ export const CallSiteSchema: GenMessage<CallSite> = /*@__PURE__*/
  */
 export type Submit = Message<"mobula.v1.Submit"> & {
   /**
-   * Sequence number of the submission within its session, from 1, without gaps; acknowledged by Credit; results carry it. Calls to
-   * one actor from one session run in its order.
+   * The sequence number of the submission within its session, from 1, without gaps. Credit acknowledges it, and results
+   * carry it. The calls from one session to one actor run in the order of their sequence numbers.
    *
    * @generated from field: uint64 sequence = 1;
    */
   sequence: bigint;
 
   /**
-   * The task, 16 bytes, made by the client.
+   * The task, 16 bytes, generated by the client.
    *
    * @generated from field: bytes task_id = 2;
    */
   taskId: Uint8Array;
 
   /**
-   * The template.
+   * The id of the template.
    *
    * @generated from field: uint32 template = 3;
    */
@@ -718,7 +723,7 @@ export type Submit = Message<"mobula.v1.Submit"> & {
   actorId: Uint8Array;
 
   /**
-   * Time that the caller gives the task from now, in nanoseconds; 0 means no limit.
+   * The time from now until the task's deadline, in nanoseconds; 0 means no limit.
    *
    * @generated from field: int64 timeout_ns = 7;
    */
@@ -739,14 +744,14 @@ export type Submit = Message<"mobula.v1.Submit"> & {
   tracestate: string;
 
   /**
-   * Number of the call site; 0 is unknown.
+   * Number of the call site; 0 means unknown.
    *
    * @generated from field: uint32 call_site = 10;
    */
   callSite: number;
 
   /**
-   * Node's handle of the task inside which this was submitted; 0 outside of one.
+   * The Execute.handle of the task that makes this submission; 0 outside a task.
    *
    * @generated from field: uint64 parent = 11;
    */
@@ -767,7 +772,8 @@ export type Submit = Message<"mobula.v1.Submit"> & {
   incarnation: number;
 
   /**
-   * Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
+   * Between nodes: the number of the actor's uncounted restarts, which draining a node caused. They do not count
+   * against max_restarts.
    *
    * @generated from field: uint32 spared = 14;
    */
@@ -809,7 +815,7 @@ export const SubmitSchema: GenMessage<Submit> = /*@__PURE__*/
  */
 export type Put = Message<"mobula.v1.Put"> & {
   /**
-   * The object, 20 bytes, made by the client.
+   * The object, 20 bytes, generated by the client.
    *
    * @generated from field: bytes object_id = 1;
    */
@@ -823,7 +829,7 @@ export type Put = Message<"mobula.v1.Put"> & {
   value: Uint8Array;
 
   /**
-   * Number of the call site; 0 is unknown.
+   * Number of the call site; 0 means unknown.
    *
    * @generated from field: uint32 call_site = 3;
    */
@@ -838,13 +844,14 @@ export const PutSchema: GenMessage<Put> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 8);
 
 /**
- * Hold adds one hold of the client on each object, or one pin; the client must be sure that another hold covers them at this moment.
+ * Hold adds one hold or one pin of the client to each object. The client must be sure that another hold keeps each
+ * object alive at this moment.
  *
  * @generated from message mobula.v1.Hold
  */
 export type Hold = Message<"mobula.v1.Hold"> & {
   /**
-   * Ids, 20 bytes each.
+   * The object ids, 20 bytes each.
    *
    * @generated from field: bytes object_ids = 1;
    */
@@ -872,7 +879,7 @@ export const HoldSchema: GenMessage<Hold> = /*@__PURE__*/
  */
 export type Release = Message<"mobula.v1.Release"> & {
   /**
-   * Ids, 20 bytes each.
+   * The object ids, 20 bytes each.
    *
    * @generated from field: bytes object_ids = 1;
    */
@@ -893,14 +900,14 @@ export const ReleaseSchema: GenMessage<Release> = /*@__PURE__*/
  */
 export type Get = Message<"mobula.v1.Get"> & {
   /**
-   * Ids, 20 bytes each.
+   * The object ids, 20 bytes each.
    *
    * @generated from field: bytes object_ids = 1;
    */
   objectIds: Uint8Array;
 
   /**
-   * Whether only readiness is wanted, not the value.
+   * Whether to report only that an object is ready, without its value.
    *
    * @generated from field: bool ready_only = 2;
    */
@@ -915,7 +922,7 @@ export const GetSchema: GenMessage<Get> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 11);
 
 /**
- * Cancel cancels a task; its refs resolve to a CANCELLED error unless it was done first.
+ * Cancel cancels a task; its refs resolve to a CANCELLED error unless it has already finished.
  *
  * @generated from message mobula.v1.Cancel
  */
@@ -991,21 +998,22 @@ export type Credit = Message<"mobula.v1.Credit"> & {
   acked: bigint;
 
   /**
-   * Bytes of Submit and Put (to a client) or of results (to the node) that may have been sent in all.
+   * The total bytes that the receiver may send. For a client these are Submit and Put frames, and for the node they are
+   * results.
    *
    * @generated from field: uint64 bytes = 2;
    */
   bytes: bigint;
 
   /**
-   * Number of Submit and Put frames that may have been sent in all; not used towards the node.
+   * The total number of Submit and Put frames that the client may send. It is not used in a frame to the node.
    *
    * @generated from field: uint64 count = 3;
    */
   count: bigint;
 
   /**
-   * To a worker: bytes of items of streams that it may have yielded in total; 0 leaves that credit unchanged.
+   * To a worker: the total bytes of stream items that it may yield; 0 leaves that credit unchanged.
    *
    * @generated from field: uint64 item_bytes = 4;
    */
@@ -1041,21 +1049,21 @@ export type Vacancy = Message<"mobula.v1.Vacancy"> & {
   template: number;
 
   /**
-   * How many.
+   * The number of unfinished tasks that the sender accepts.
    *
    * @generated from field: uint32 tasks = 2;
    */
   tasks: number;
 
   /**
-   * Whether the sender has such tasks and asks.
+   * Whether the frame is a request for a report, from a node that has such tasks.
    *
    * @generated from field: bool asks = 3;
    */
   asks: boolean;
 
   /**
-   * When it is set, the frame says this and nothing else.
+   * The phase of a drain. If it is set, the frame is about the drain only, and is not a capacity report.
    *
    * @generated from field: mobula.v1.Draining draining = 4;
    */
@@ -1091,8 +1099,8 @@ export type Vacancy = Message<"mobula.v1.Vacancy"> & {
   recall: boolean;
 
   /**
-   * From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them itself. `tasks` then
-   * counts only the room on the other nodes.
+   * From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them
+   * itself. `tasks` then counts only the capacity on the other nodes.
    *
    * @generated from field: bool use_own_bundles = 9;
    */
@@ -1128,7 +1136,7 @@ export type Vacancy = Message<"mobula.v1.Vacancy"> & {
   standbyWaitNs: bigint;
 
   /**
-   * The work that starts before the template's tasks on the sender, for people; empty if there is none.
+   * The work that starts before the template's tasks on the sender, for display; empty if there is none.
    *
    * @generated from field: string ahead = 14;
    */
@@ -1156,7 +1164,7 @@ export const VacancySchema: GenMessage<Vacancy> = /*@__PURE__*/
  */
 export type Location = Message<"mobula.v1.Location"> & {
   /**
-   * What the message says.
+   * The kind of the message.
    *
    * @generated from field: mobula.v1.Location.Op op = 1;
    */
@@ -1227,7 +1235,7 @@ export const LocationSchema: GenMessage<Location> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 16);
 
 /**
- * What the message says.
+ * Op is the kind of the message.
  *
  * @generated from enum mobula.v1.Location.Op
  */
@@ -1365,14 +1373,14 @@ export type Notice = Message<"mobula.v1.Notice"> & {
   kind: Notice_Kind;
 
   /**
-   * The worker's process, 0 for a warning.
+   * The worker's process id; 0 for a warning.
    *
    * @generated from field: int32 pid = 2;
    */
   pid: number;
 
   /**
-   * Who wrote it: a function, an actor class.
+   * The function or the actor class that wrote the lines.
    *
    * @generated from field: string source = 3;
    */
@@ -1491,7 +1499,7 @@ export const Notice_DrainSchema: GenEnum<Notice_Drain> = /*@__PURE__*/
   enumDesc(file_mobula_v1_session, 18, 1);
 
 /**
- * Query asks the node something that is answered once.
+ * Query is a request to the node, which answers with one Reply.
  *
  * @generated from message mobula.v1.Query
  */
@@ -1504,13 +1512,13 @@ export type Query = Message<"mobula.v1.Query"> & {
   id: bigint;
 
   /**
-   * What is asked.
+   * The request.
    *
    * @generated from oneof mobula.v1.Query.kind
    */
   kind: {
     /**
-     * An actor by its name.
+     * Looks up an actor by its name.
      *
      * @generated from field: mobula.v1.GetActor get_actor = 2;
      */
@@ -1566,7 +1574,7 @@ export type Query = Message<"mobula.v1.Query"> & {
     case: "removePlacementGroup";
   } | {
     /**
-     * The placement groups.
+     * Lists placement groups.
      *
      * @generated from field: mobula.v1.ListPlacementGroups list_placement_groups = 9;
      */
@@ -1582,7 +1590,7 @@ export type Query = Message<"mobula.v1.Query"> & {
     case: "listNamedActors";
   } | {
     /**
-     * What this process serves.
+     * Records a module that this process serves.
      *
      * @generated from field: mobula.v1.ServedModule served_module = 11;
      */
@@ -1705,7 +1713,7 @@ export type ServedModule = Message<"mobula.v1.ServedModule"> & {
   contract: string;
 
   /**
-   * The file or program that has the module, for people.
+   * The file or program that has the module, for display.
    *
    * @generated from field: string file = 3;
    */
@@ -1755,7 +1763,7 @@ export const OfferCodeSchema: GenMessage<OfferCode> = /*@__PURE__*/
  */
 export type StateCall = Message<"mobula.v1.StateCall"> & {
   /**
-   * Name of the method, "ListTasks".
+   * The name of the method, such as "ListTasks".
    *
    * @generated from field: string method = 1;
    */
@@ -1783,7 +1791,7 @@ export const StateCallSchema: GenMessage<StateCall> = /*@__PURE__*/
  */
 export type CreatePlacementGroup = Message<"mobula.v1.CreatePlacementGroup"> & {
   /**
-   * The group, 16 bytes, made by the client.
+   * The group, 16 bytes, generated by the client.
    *
    * @generated from field: bytes placement_group_id = 1;
    */
@@ -1804,7 +1812,7 @@ export type CreatePlacementGroup = Message<"mobula.v1.CreatePlacementGroup"> & {
   strategy: PlacementGroupStrategy;
 
   /**
-   * Its name within the namespace of the job; empty is none.
+   * Its name within the namespace of the job; empty if it has no name.
    *
    * @generated from field: string name = 4;
    */
@@ -1839,7 +1847,7 @@ export const CreatePlacementGroupSchema: GenMessage<CreatePlacementGroup> = /*@_
  */
 export type Bundle = Message<"mobula.v1.Bundle"> & {
   /**
-   * Resources, name to units; "CPU", "GPU" and "memory" beside custom ones.
+   * The resources, as units by resource name. The names are "CPU", "GPU", "memory" and those of custom resources.
    *
    * @generated from field: map<string, int64> resources = 1;
    */
@@ -1853,7 +1861,8 @@ export type Bundle = Message<"mobula.v1.Bundle"> & {
   labelSelector: { [key: string]: string };
 
   /**
-   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, as units by resource
+   * name. They only appear in listings.
    *
    * @generated from field: map<string, int64> node_resources = 3;
    */
@@ -1889,20 +1898,20 @@ export const RemovePlacementGroupSchema: GenMessage<RemovePlacementGroup> = /*@_
   messageDesc(file_mobula_v1_session, 26);
 
 /**
- * ListPlacementGroups asks for the job's groups, or for one.
+ * ListPlacementGroups asks for all groups of the job, or for one group.
  *
  * @generated from message mobula.v1.ListPlacementGroups
  */
 export type ListPlacementGroups = Message<"mobula.v1.ListPlacementGroups"> & {
   /**
-   * The group, 16 bytes; empty is any.
+   * Only this group, 16 bytes; empty for all.
    *
    * @generated from field: bytes placement_group_id = 1;
    */
   placementGroupId: Uint8Array;
 
   /**
-   * The name; empty is any.
+   * Only the group with this name; empty for all.
    *
    * @generated from field: string name = 2;
    */
@@ -1917,7 +1926,7 @@ export const ListPlacementGroupsSchema: GenMessage<ListPlacementGroups> = /*@__P
   messageDesc(file_mobula_v1_session, 27);
 
 /**
- * PlacementGroupInfo is what is known of a group.
+ * PlacementGroupInfo describes a placement group.
  *
  * @generated from message mobula.v1.PlacementGroupInfo
  */
@@ -1965,7 +1974,7 @@ export type PlacementGroupInfo = Message<"mobula.v1.PlacementGroupInfo"> & {
   bundleNodes: Uint8Array[];
 
   /**
-   * Why it waits, for people.
+   * Why it waits, for display.
    *
    * @generated from field: string reason = 7;
    */
@@ -2027,7 +2036,7 @@ export const PlacementGroupInfo_StateSchema: GenEnum<PlacementGroupInfo_State> =
  */
 export type ListNamedActors = Message<"mobula.v1.ListNamedActors"> & {
   /**
-   * Whether those of all namespaces are wanted, or of the job's only.
+   * Whether to list the actors of all namespaces. Otherwise only the job's namespace is listed.
    *
    * @generated from field: bool all_namespaces = 1;
    */
@@ -2083,7 +2092,7 @@ export type GetActor = Message<"mobula.v1.GetActor"> & {
   name: string;
 
   /**
-   * Its namespace; empty is the job's.
+   * Its namespace. If it is empty, the job's namespace is used.
    *
    * @generated from field: string namespace = 2;
    */
@@ -2118,7 +2127,7 @@ export type KeyValue = Message<"mobula.v1.KeyValue"> & {
   op: KeyValue_Op;
 
   /**
-   * Namespace of the key; empty is the job's.
+   * Namespace of the key. If it is empty, the job's namespace is used.
    *
    * @generated from field: string namespace = 2;
    */
@@ -2139,7 +2148,7 @@ export type KeyValue = Message<"mobula.v1.KeyValue"> & {
   value: Uint8Array;
 
   /**
-   * The version that must hold for OP_COMPARE_AND_SET.
+   * For OP_COMPARE_AND_SET: the version that the key must have.
    *
    * @generated from field: uint64 version = 5;
    */
@@ -2154,7 +2163,7 @@ export const KeyValueSchema: GenMessage<KeyValue> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 32);
 
 /**
- * What to do.
+ * Op is an operation on the table.
  *
  * @generated from enum mobula.v1.KeyValue.Op
  */
@@ -2188,7 +2197,7 @@ export enum KeyValue_Op {
   PUT_IF_ABSENT = 3,
 
   /**
-   * Write a key that must have a version.
+   * Write a key that must have the given version.
    *
    * @generated from enum value: OP_COMPARE_AND_SET = 4;
    */
@@ -2216,7 +2225,7 @@ export const KeyValue_OpSchema: GenEnum<KeyValue_Op> = /*@__PURE__*/
   enumDesc(file_mobula_v1_session, 32, 0);
 
 /**
- * ResourcesQuery asks for the totals and what is free.
+ * ResourcesQuery asks for the total and the free resources.
  *
  * @generated from message mobula.v1.ResourcesQuery
  */
@@ -2302,21 +2311,21 @@ export type Reply = Message<"mobula.v1.Reply"> & {
   entries: KeyValueEntry[];
 
   /**
-   * Resources, name to units.
+   * Total resources, as units by resource name.
    *
    * @generated from field: map<string, int64> total = 5;
    */
   total: { [key: string]: bigint };
 
   /**
-   * Free resources, name to units.
+   * Free resources, as units by resource name.
    *
    * @generated from field: map<string, int64> available = 6;
    */
   available: { [key: string]: bigint };
 
   /**
-   * Text for people.
+   * Human-readable text, or the hash that answers OfferCode.
    *
    * @generated from field: string text = 7;
    */
@@ -2450,7 +2459,7 @@ export const KeyValueEntrySchema: GenMessage<KeyValueEntry> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 38);
 
 /**
- * Segment announces a shared-memory segment; its descriptor comes beside the frame.
+ * Segment announces a shared-memory segment. The segment's file descriptor is attached to the frame.
  *
  * @generated from message mobula.v1.Segment
  */
@@ -2470,14 +2479,16 @@ export type Segment = Message<"mobula.v1.Segment"> & {
   size: bigint;
 
   /**
-   * Node to client: it is a file on disk, which has no seals. The node alone can write it, and never shortens it.
+   * Node to client: whether the segment is a file on disk, which has no seals. Only the node can write to the file, and
+   * it never truncates it.
    *
    * @generated from field: bool file = 3;
    */
   file: boolean;
 
   /**
-   * Node to client: the number that the segment has among the descriptors of the node's process, for clients that cannot take the one beside the frame.
+   * Node to client: the segment's file descriptor number in the node's process, for clients that cannot receive the
+   * attached descriptor.
    *
    * @generated from field: uint32 node_fd = 4;
    */
@@ -2492,7 +2503,7 @@ export const SegmentSchema: GenMessage<Segment> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 39);
 
 /**
- * GrantRequest asks for room in the object store.
+ * GrantRequest asks for space in the object store.
  *
  * @generated from message mobula.v1.GrantRequest
  */
@@ -2512,7 +2523,7 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
   bytes: bigint;
 
   /**
-   * Number of the call site; 0 is unknown.
+   * Number of the call site; 0 means unknown.
    *
    * @generated from field: uint32 call_site = 3;
    */
@@ -2533,8 +2544,8 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
   withdraw: boolean;
 
   /**
-   * Whether the node creates the segment, for a client that cannot. The segment has only this object, and is sealed once the client names its
-   * location.
+   * Whether the node creates the segment, for a client that cannot create one. The segment has only this object, and is
+   * sealed once the client names its location.
    *
    * @generated from field: bool by_node = 6;
    */
@@ -2562,7 +2573,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
   id: bigint;
 
   /**
-   * Length of the segment that the client may create; 0 when bytes were refused.
+   * Length of the segment that the client may create; 0 if the request was refused.
    *
    * @generated from field: uint64 bytes = 2;
    */
@@ -2576,14 +2587,14 @@ export type Grant = Message<"mobula.v1.Grant"> & {
   segment: number;
 
   /**
-   * Why not, when refused.
+   * The reason, if the request was refused.
    *
    * @generated from field: mobula.v1.ErrorValue error = 4;
    */
   error?: ErrorValue | undefined;
 
   /**
-   * The number that the segment has among the descriptors of the node's process, if the node has created it.
+   * The segment's file descriptor number in the node's process, if the node has created the segment.
    *
    * @generated from field: uint32 node_fd = 5;
    */
@@ -2604,14 +2615,14 @@ export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
  */
 export type Freed = Message<"mobula.v1.Freed"> & {
   /**
-   * The places.
+   * The blocks that were freed.
    *
    * @generated from field: repeated mobula.v1.Block blocks = 1;
    */
   blocks: Block[];
 
   /**
-   * Whether the writer must return its empty segments, because others wait for memory.
+   * Whether the writer must return its empty segments, because other writers wait for memory.
    *
    * @generated from field: bool give_back = 2;
    */
@@ -2626,13 +2637,14 @@ export const FreedSchema: GenMessage<Freed> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 42);
 
 /**
- * Unpin tells the node that the client no longer reads stored values that were pinned for it, one pin each.
+ * Unpin tells the node that the client no longer reads stored values that were pinned for it. It removes one pin for
+ * each id.
  *
  * @generated from message mobula.v1.Unpin
  */
 export type Unpin = Message<"mobula.v1.Unpin"> & {
   /**
-   * Ids, 20 bytes each.
+   * The object ids, 20 bytes each.
    *
    * @generated from field: bytes object_ids = 1;
    */
@@ -2647,7 +2659,8 @@ export const UnpinSchema: GenMessage<Unpin> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 43);
 
 /**
- * SegmentGone says that a segment will not be used again: by its writer (it gave it back) or by the node (readers may unmap it).
+ * SegmentGone says that a segment will not be used again. A writer sends it to return the segment. The node sends it to
+ * readers, which may then unmap the segment.
  *
  * @generated from message mobula.v1.SegmentGone
  */
@@ -2703,14 +2716,14 @@ export type Execute = Message<"mobula.v1.Execute"> & {
   handle: bigint;
 
   /**
-   * Lane: tasks of one lane run one after another, in the order in which they came.
+   * The lane. The tasks of one lane run one at a time, in the order of their arrival.
    *
    * @generated from field: uint32 lane = 2;
    */
   lane: number;
 
   /**
-   * Template, in the node's numbering, sent before.
+   * The node's id for the template, which the node has sent earlier.
    *
    * @generated from field: uint32 template = 3;
    */
@@ -2801,7 +2814,8 @@ export type Execute = Message<"mobula.v1.Execute"> & {
   keywords: string[];
 
   /**
-   * Whether ids of children are derived (the task may run again) or drawn from the root.
+   * Whether the task may run again. If so, the ids of its child tasks are derived from the task. Otherwise they are
+   * generated from Welcome.id_root.
    *
    * @generated from field: bool may_run_again = 16;
    */
@@ -2907,14 +2921,14 @@ export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
  */
 export type Done = Message<"mobula.v1.Done"> & {
   /**
-   * The node's number.
+   * The task's Execute.handle.
    *
    * @generated from field: uint64 handle = 1;
    */
   handle: bigint;
 
   /**
-   * One encoded Value per result; on failure one with format ERROR.
+   * One encoded Value for each result. After a failure, there is a single Value with the format ERROR.
    *
    * @generated from field: repeated bytes results = 2;
    */
@@ -2928,7 +2942,7 @@ export type Done = Message<"mobula.v1.Done"> & {
   failed: boolean;
 
   /**
-   * Nanoseconds that it ran.
+   * The run time in nanoseconds.
    *
    * @generated from field: int64 run_ns = 4;
    */
@@ -2971,15 +2985,16 @@ export const DoneSchema: GenMessage<Done> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 48);
 
 /**
- * Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
- * when the task is done, or to its error. Item i, from 1, is object i; the submitter has a hold on each and is told of it by a Result with its
- * index. An item that the node has from an earlier attempt stays as it is.
+ * Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves
+ * to the number of items when the task is done, or to its error. Item i, from 1, is object i. The submitter has a hold
+ * on each item, and is notified by a Result with the item's index. If the node already has an item from an earlier
+ * attempt, it keeps that item.
  *
  * @generated from message mobula.v1.Yield
  */
 export type Yield = Message<"mobula.v1.Yield"> & {
   /**
-   * The node's number.
+   * The task's Execute.handle.
    *
    * @generated from field: uint64 handle = 1;
    */
@@ -3015,7 +3030,7 @@ export const YieldSchema: GenMessage<Yield> = /*@__PURE__*/
  */
 export type Consumed = Message<"mobula.v1.Consumed"> & {
   /**
-   * The stream, object 0 of its task, 20 bytes; from a client.
+   * From a client: the stream, which is object 0 of its task, 20 bytes.
    *
    * @generated from field: bytes object_id = 1;
    */
@@ -3030,7 +3045,7 @@ export type Consumed = Message<"mobula.v1.Consumed"> & {
   items: bigint;
 
   /**
-   * The node's number of the task; to a worker.
+   * To a worker: the task's Execute.handle.
    *
    * @generated from field: uint64 handle = 3;
    */
@@ -3045,13 +3060,13 @@ export const ConsumedSchema: GenMessage<Consumed> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 50);
 
 /**
- * Blocked says that a running task waits in a get, and returns the tasks that are queued behind it in its lane.
+ * Blocked says that a running task waits in a get, and returns the tasks that are queued after it in its lane.
  *
  * @generated from message mobula.v1.Blocked
  */
 export type Blocked = Message<"mobula.v1.Blocked"> & {
   /**
-   * The task that waits; 0 when the process does not know which.
+   * The Execute.handle of the waiting task; 0 if the process does not know which task waits.
    *
    * @generated from field: uint64 handle = 1;
    */
@@ -3130,7 +3145,7 @@ export const AwaitedSchema: GenMessage<Awaited> = /*@__PURE__*/
  */
 export type Unblocked = Message<"mobula.v1.Unblocked"> & {
   /**
-   * The task.
+   * The task's Execute.handle.
    *
    * @generated from field: uint64 handle = 1;
    */
@@ -3207,7 +3222,7 @@ export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
  */
 export type CancelTask = Message<"mobula.v1.CancelTask"> & {
   /**
-   * The task.
+   * The task's Execute.handle.
    *
    * @generated from field: uint64 handle = 1;
    */
@@ -3243,7 +3258,7 @@ export type ActorGone = Message<"mobula.v1.ActorGone"> & {
   actorId: Uint8Array;
 
   /**
-   * Between nodes: the incarnation that comes next; the last one when the actor is dead.
+   * Between nodes: the next incarnation, or the last incarnation if the actor is dead.
    *
    * @generated from field: uint32 incarnation = 2;
    */
@@ -3320,7 +3335,7 @@ export enum FrameKind {
   REFUSED = 3,
 
   /**
-   * Either way: a graceful close; the sender sends nothing more.
+   * In both directions: a graceful close; the sender sends nothing more.
    *
    * @generated from enum value: FRAME_KIND_GOODBYE = 4;
    */
@@ -3390,7 +3405,7 @@ export enum FrameKind {
   KILL_ACTOR = 16,
 
   /**
-   * Either way: Credit.
+   * In both directions: Credit.
    *
    * @generated from enum value: FRAME_KIND_CREDIT = 17;
    */
@@ -3432,21 +3447,21 @@ export enum FrameKind {
   CONSUMED = 22,
 
   /**
-   * Either way between nodes: Vacancy, a capacity report.
+   * In both directions between nodes: Vacancy, a capacity report.
    *
    * @generated from enum value: FRAME_KIND_VACANCY = 23;
    */
   VACANCY = 23,
 
   /**
-   * Either way between nodes that have both set `locates`: Location.
+   * In both directions between nodes that have both set `locates`: Location.
    *
    * @generated from enum value: FRAME_KIND_LOCATION = 24;
    */
   LOCATION = 24,
 
   /**
-   * Either way, with one descriptor beside it: Segment.
+   * In both directions, with one file descriptor attached: Segment.
    *
    * @generated from enum value: FRAME_KIND_SEGMENT = 32;
    */
@@ -3481,7 +3496,7 @@ export enum FrameKind {
   UNPIN = 36,
 
   /**
-   * Either way: SegmentGone.
+   * In both directions: SegmentGone.
    *
    * @generated from enum value: FRAME_KIND_SEGMENT_GONE = 37;
    */
@@ -3606,7 +3621,8 @@ export enum Role {
   WORKER = 2,
 
   /**
-   * Another node, for a job whose driver is there. Each end acts as both client and node: both submit, hold, get and answer.
+   * Another node, for a job whose driver is on that node. Each end acts as both client and node: both submit, hold, get
+   * and answer.
    *
    * @generated from enum value: ROLE_NODE = 3;
    */
@@ -3626,7 +3642,7 @@ export const RoleSchema: GenEnum<Role> = /*@__PURE__*/
  */
 export enum Draining {
   /**
-   * Not set: it is not about to leave.
+   * Not set: the node is not draining.
    *
    * @generated from enum value: DRAINING_UNSPECIFIED = 0;
    */
@@ -3647,7 +3663,7 @@ export enum Draining {
   LAST = 2,
 
   /**
-   * The answer to DRAINING_LAST: nothing more comes.
+   * The answer to DRAINING_LAST: the sender has no more calls to send.
    *
    * @generated from enum value: DRAINING_QUIET = 3;
    */

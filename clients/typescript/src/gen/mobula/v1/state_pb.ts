@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/state.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
+// The state of a node, for the command line, the dashboard and tests. Nothing here is on the path of a task.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
@@ -57,14 +57,14 @@ export const CoverageSchema: GenMessage<Coverage> = /*@__PURE__*/
  */
 export type MissingNode = Message<"mobula.v1.MissingNode"> & {
   /**
-   * The node, 16 bytes; empty when it is not known which others there are.
+   * The node, 16 bytes; empty if the list of the other nodes is not available.
    *
    * @generated from field: bytes node_id = 1;
    */
   nodeId: Uint8Array;
 
   /**
-   * Why, in words.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 2;
    */
@@ -92,7 +92,7 @@ export type ResourceUse = Message<"mobula.v1.ResourceUse"> & {
   name: string;
 
   /**
-   * What the node has, units as in Options; memory in bytes.
+   * The node's total amount, in the units of Options. Memory is in bytes.
    *
    * @generated from field: int64 total = 2;
    */
@@ -114,7 +114,7 @@ export const ResourceUseSchema: GenMessage<ResourceUse> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 2);
 
 /**
- * StoreUse is the object store of a node; all sizes are in bytes.
+ * StoreUse describes the object store of a node; all sizes are in bytes.
  *
  * @generated from message mobula.v1.StoreUse
  */
@@ -162,7 +162,7 @@ export type StoreUse = Message<"mobula.v1.StoreUse"> & {
   objects: number;
 
   /**
-   * Writers that wait for room.
+   * The number of writers that wait for space.
    *
    * @generated from field: uint32 waiting = 7;
    */
@@ -218,7 +218,7 @@ export const StoreUseSchema: GenMessage<StoreUse> = /*@__PURE__*/
  */
 export type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   /**
-   * What the control plane knows of it.
+   * Its record in the control plane.
    *
    * @generated from field: mobula.v1.NodeRecord record = 1;
    */
@@ -232,7 +232,8 @@ export type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   resources: ResourceUse[];
 
   /**
-   * Its object store; set for the node that answers and, with SCOPE_CLUSTER, for all that did.
+   * Its object store. It is set for the answering node. With SCOPE_CLUSTER, it is also set for every other node that
+   * answered.
    *
    * @generated from field: mobula.v1.StoreUse store = 3;
    */
@@ -253,7 +254,8 @@ export type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   heardNs: bigint;
 
   /**
-   * How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
+   * For SCOPE_CLUSTER: how far its clock is ahead of the answering node's clock, in nanoseconds. It is 0 if the offset
+   * is at most half a round trip, which is too small to measure.
    *
    * @generated from field: int64 clock_ahead_ns = 6;
    */
@@ -493,14 +495,15 @@ export type GetStatusResponse = Message<"mobula.v1.GetStatusResponse"> & {
   objects: bigint;
 
   /**
-   * Memory that the node's own process occupies, workers and shared memory not counted; 0 where the system does not say.
+   * The resident memory of the node's own process, without workers and shared memory; 0 if the system does not report
+   * it.
    *
    * @generated from field: uint64 resident_bytes = 8;
    */
   residentBytes: bigint;
 
   /**
-   * Where the control plane keeps its data; empty when it keeps them in memory.
+   * The control plane's data directory; empty if the data is kept in memory.
    *
    * @generated from field: string control_dir = 9;
    */
@@ -613,14 +616,14 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   actorId: Uint8Array;
 
   /**
-   * The worker that has it, 16 bytes; empty when none has.
+   * The worker to which it is assigned, 16 bytes; empty if there is none.
    *
    * @generated from field: bytes worker_id = 8;
    */
   workerId: Uint8Array;
 
   /**
-   * That worker's process.
+   * That worker's process id.
    *
    * @generated from field: int32 pid = 9;
    */
@@ -641,7 +644,7 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   missingArgs: number;
 
   /**
-   * Where it was submitted, "file:line"; empty when the client does not say.
+   * Where it was submitted, "file:line"; empty when the client does not report it.
    *
    * @generated from field: string call_site = 12;
    */
@@ -676,7 +679,7 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   begunUnixNs: bigint;
 
   /**
-   * When it ended, likewise.
+   * When it finished or failed, in nanoseconds since 1970; 0 when that is not known.
    *
    * @generated from field: int64 ended_unix_ns = 17;
    */
@@ -698,14 +701,14 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   errorKind: ErrorKind;
 
   /**
-   * Language that serves it.
+   * The language of the workers that run it.
    *
    * @generated from field: mobula.v1.Language language = 20;
    */
   language: Language;
 
   /**
-   * The resources that it asks for, name to units; memory in bytes.
+   * The resources that it asks for, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 21;
    */
@@ -719,7 +722,7 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   placementGroupId: Uint8Array;
 
   /**
-   * Its runtime environment, JSON; empty for that of its job.
+   * Its runtime environment, JSON; empty if it uses the job's environment.
    *
    * @generated from field: string runtime_env = 23;
    */
@@ -733,7 +736,7 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   argsReadyUnixNs: bigint;
 
   /**
-   * The node that has it, or had it last, 16 bytes; empty when none has.
+   * The node to which it is or was last assigned, 16 bytes; empty if there is none.
    *
    * @generated from field: bytes node_id = 25;
    */
@@ -789,7 +792,7 @@ export type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   function: string;
 
   /**
-   * The task with this id, 16 bytes, and no other; empty for all.
+   * Only the task with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes task_id = 5;
    */
@@ -803,14 +806,15 @@ export type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   pageToken: Uint8Array;
 
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
   scope: Scope;
 
   /**
-   * For SCOPE_SHARE: these tasks, 16 bytes each and at most 10,000, also those that the node runs for others.
+   * For SCOPE_SHARE: the tasks to list, 16 bytes each and at most 10,000. They are listed even if the node runs them
+   * for another node.
    *
    * @generated from field: repeated bytes task_ids = 8;
    */
@@ -838,14 +842,14 @@ export type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   parentTaskId: Uint8Array;
 
   /**
-   * Only tasks that this node has, or had last, 16 bytes; empty for all.
+   * Only tasks that are or were last assigned to this node, 16 bytes; empty for all.
    *
    * @generated from field: bytes node_id = 12;
    */
   nodeId: Uint8Array;
 
   /**
-   * Only tasks that this worker has, or had last, 16 bytes; empty for all.
+   * Only tasks that are or were last assigned to this worker, 16 bytes; empty for all.
    *
    * @generated from field: bytes worker_id = 13;
    */
@@ -936,7 +940,7 @@ export const ListTasksResponseSchema: GenMessage<ListTasksResponse> = /*@__PURE_
  */
 export type SummarizeTasksRequest = Message<"mobula.v1.SummarizeTasksRequest"> & {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -985,7 +989,7 @@ export type TaskSummary = Message<"mobula.v1.TaskSummary"> & {
   state: TaskState;
 
   /**
-   * How many.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 4;
    */
@@ -1006,14 +1010,14 @@ export const TaskSummarySchema: GenMessage<TaskSummary> = /*@__PURE__*/
  */
 export type SummarizeTasksResponse = Message<"mobula.v1.SummarizeTasksResponse"> & {
   /**
-   * By function, kind and state, in this order; at most 10,000 of them.
+   * The counts, sorted by function, kind and state; at most 10,000.
    *
    * @generated from field: repeated mobula.v1.TaskSummary rows = 1;
    */
   rows: TaskSummary[];
 
   /**
-   * How many tasks there are in all.
+   * The total number of tasks.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -1083,7 +1087,7 @@ export type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   labels: { [key: string]: string };
 
   /**
-   * The resources that it asks for, name to units; memory in bytes.
+   * The resources that it asks for, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 6;
    */
@@ -1097,7 +1101,7 @@ export type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   placementGroupId: Uint8Array;
 
   /**
-   * Its runtime environment, JSON; empty for that of its job.
+   * Its runtime environment, JSON; empty if it uses the job's environment.
    *
    * @generated from field: string runtime_env = 8;
    */
@@ -1146,7 +1150,7 @@ export type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> & {
   class: string;
 
   /**
-   * The actor with this id, 16 bytes, and no other; empty for all.
+   * Only the actor with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes actor_id = 5;
    */
@@ -1160,14 +1164,14 @@ export type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> & {
   pageToken: Uint8Array;
 
   /**
-   * Whose actors.
+   * The nodes whose actors are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
   scope: Scope;
 
   /**
-   * For SCOPE_SHARE: what the node knows itself of these actors, 16 bytes each and at most 10,000.
+   * For SCOPE_SHARE: the actors whose local state the node reports, 16 bytes each and at most 10,000.
    *
    * @generated from field: repeated bytes actor_ids = 8;
    */
@@ -1237,14 +1241,14 @@ export const ListActorsResponseSchema: GenMessage<ListActorsResponse> = /*@__PUR
  */
 export type ObjectHolder = Message<"mobula.v1.ObjectHolder"> & {
   /**
-   * The process.
+   * The process id.
    *
    * @generated from field: int32 pid = 1;
    */
   pid: number;
 
   /**
-   * Whether it is a worker; else it is a driver.
+   * Whether it is a worker. Otherwise it is a driver.
    *
    * @generated from field: bool worker = 2;
    */
@@ -1314,7 +1318,7 @@ export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   stored: boolean;
 
   /**
-   * Mappings of it in readers, for a stored one.
+   * For a stored object: the number of mappings that readers have of it.
    *
    * @generated from field: uint64 pins = 6;
    */
@@ -1335,7 +1339,7 @@ export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   internalHolds: number;
 
   /**
-   * Where it was submitted or put, "file:line"; empty when the client does not say.
+   * Where it was submitted or put, "file:line"; empty when the client does not report it.
    *
    * @generated from field: string call_site = 9;
    */
@@ -1412,7 +1416,7 @@ export type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest"> & {
   minSizeBytes: bigint;
 
   /**
-   * The object with this id, 20 bytes, and no other; empty for all.
+   * Only the object with this id, 20 bytes; empty for all.
    *
    * @generated from field: bytes object_id = 5;
    */
@@ -1426,7 +1430,7 @@ export type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest"> & {
   pageToken: Uint8Array;
 
   /**
-   * Whose objects.
+   * The nodes whose objects are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
@@ -1664,7 +1668,7 @@ export type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
   scope: Scope;
 
   /**
-   * The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+   * Only the job with this id, 16 bytes; empty for all. Older nodes ignore it.
    *
    * @generated from field: bytes job_id = 5;
    */
@@ -1755,7 +1759,7 @@ export type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   jobId: Uint8Array;
 
   /**
-   * The process; 0 before it is known.
+   * The process id; 0 before it is known.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -1783,14 +1787,14 @@ export type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   isolation: Isolation;
 
   /**
-   * Tasks that it has.
+   * The number of tasks that are assigned to it.
    *
    * @generated from field: uint32 tasks = 7;
    */
   tasks: number;
 
   /**
-   * Actors that live in it.
+   * The number of actors that it hosts.
    *
    * @generated from field: uint32 actors = 8;
    */
@@ -1804,14 +1808,14 @@ export type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   startedUnixNs: bigint;
 
   /**
-   * When it ended; 0 while it lives.
+   * When it exited; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 10;
    */
   endedUnixNs: bigint;
 
   /**
-   * Why it exited, in words; at most 1,000 characters.
+   * Why it exited, as readable text; at most 1,000 characters.
    *
    * @generated from field: string exit = 11;
    */
@@ -1867,7 +1871,7 @@ export type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest"> & {
   jobId: Uint8Array;
 
   /**
-   * The worker with this id, 16 bytes, and no other; empty for all.
+   * Only the worker with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes worker_id = 4;
    */
@@ -1881,7 +1885,7 @@ export type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest"> & {
   pageToken: Uint8Array;
 
   /**
-   * Whose workers.
+   * The nodes whose workers are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 6;
    */
@@ -2014,7 +2018,7 @@ export type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacementGroupsR
   pageToken: Uint8Array;
 
   /**
-   * Whose groups.
+   * The nodes whose groups are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 5;
    */
@@ -2105,14 +2109,15 @@ export type RuntimeEnvInfo = Message<"mobula.v1.RuntimeEnvInfo"> & {
   state: RuntimeEnvState;
 
   /**
-   * How long it took to set it up, or to fail, in nanoseconds; 0 when there was nothing to do, or nothing has been done.
+   * How long the setup took until it succeeded or failed, in nanoseconds; 0 if no setup was needed, or none has been
+   * done yet.
    *
    * @generated from field: int64 setup_ns = 4;
    */
   setupNs: bigint;
 
   /**
-   * Workers that have it.
+   * The number of workers that use it.
    *
    * @generated from field: uint32 workers = 5;
    */
@@ -2154,7 +2159,7 @@ export type ListRuntimeEnvsRequest = Message<"mobula.v1.ListRuntimeEnvsRequest">
   limit: number;
 
   /**
-   * Whose runtime environments.
+   * The nodes whose runtime environments are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -2210,7 +2215,7 @@ export const ListRuntimeEnvsResponseSchema: GenMessage<ListRuntimeEnvsResponse> 
  */
 export type EventInfo = Message<"mobula.v1.EventInfo"> & {
   /**
-   * When, Unix time in nanoseconds.
+   * When it happened, Unix time in nanoseconds.
    *
    * @generated from field: int64 unix_ns = 1;
    */
@@ -2238,21 +2243,21 @@ export type EventInfo = Message<"mobula.v1.EventInfo"> & {
   id: Uint8Array;
 
   /**
-   * What happened, in words; at most 1,000 characters.
+   * What happened, as readable text; at most 1,000 characters.
    *
    * @generated from field: string message = 5;
    */
   message: string;
 
   /**
-   * The job, 16 bytes; empty for a node's.
+   * The job, 16 bytes; empty for an event of a node.
    *
    * @generated from field: bytes job_id = 6;
    */
   jobId: Uint8Array;
 
   /**
-   * The process; 0 when there is none.
+   * The process id; 0 when there is none.
    *
    * @generated from field: int32 pid = 7;
    */
@@ -2294,7 +2299,7 @@ export type ListEventsRequest = Message<"mobula.v1.ListEventsRequest"> & {
   limit: number;
 
   /**
-   * Whose events.
+   * The nodes whose events are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -2366,7 +2371,7 @@ export const ListEventsResponseSchema: GenMessage<ListEventsResponse> = /*@__PUR
   messageDesc(file_mobula_v1_state, 41);
 
 /**
- * LogFile is a file in a node's directory of logs.
+ * LogFile is a file in a node's log directory.
  *
  * @generated from message mobula.v1.LogFile
  */
@@ -2435,7 +2440,7 @@ export type ListLogsRequest = Message<"mobula.v1.ListLogsRequest"> & {
   glob: string;
 
   /**
-   * Whose logs. With SCOPE_CLUSTER the answer has at most 10,000 files.
+   * The nodes whose logs are requested. With SCOPE_CLUSTER the answer has at most 10,000 files.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -2492,7 +2497,8 @@ export const ListLogsResponseSchema: GenMessage<ListLogsResponse> = /*@__PURE__*
  */
 export type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   /**
-   * A file that ListLogs lists. An old one, NAME.1, is read before NAME as one log, and can be named to read only it.
+   * A file that ListLogs lists. If there is a rotated file NAME.1, it is read before NAME, as part of the same log. To
+   * read only the rotated file, pass its name.
    *
    * @generated from field: string name = 1;
    */
@@ -2520,21 +2526,21 @@ export type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   taskId: Uint8Array;
 
   /**
-   * A worker's process.
+   * A worker's process id.
    *
    * @generated from field: int32 pid = 5;
    */
   pid: number;
 
   /**
-   * Which output of a worker.
+   * The worker's output stream to read.
    *
    * @generated from field: mobula.v1.LogStream stream = 6;
    */
   stream: LogStream;
 
   /**
-   * Begin this many lines before the end, at most 1,000,000; not set: at offset.
+   * Begin this many lines before the end, at most 1,000,000. If it is not set, reading begins at offset.
    *
    * @generated from field: optional uint32 tail = 7;
    */
@@ -2590,7 +2596,8 @@ export type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   name: string;
 
   /**
-   * Whole lines, 256 KiB or a little more at most; they need not be UTF-8. Empty when there are none, or none yet.
+   * Whole lines, up to about 256 KiB, which may be slightly exceeded. They need not be UTF-8. It is empty if no lines
+   * are available now.
    *
    * @generated from field: bytes data = 2;
    */
@@ -2618,14 +2625,14 @@ export type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   lostBytes: bigint;
 
   /**
-   * Whether there is nothing more at present.
+   * Whether the current end of the log was reached.
    *
    * @generated from field: bool end = 6;
    */
   end: boolean;
 
   /**
-   * Whether there may be more later.
+   * Whether the log may still grow.
    *
    * @generated from field: bool live = 7;
    */
@@ -2667,7 +2674,7 @@ export type ExplainRequest = Message<"mobula.v1.ExplainRequest"> & {
   scope: Scope;
 
   /**
-   * How many nodes have passed the question on, for SCOPE_CLUSTER; at 4 it goes no further.
+   * For SCOPE_CLUSTER: the number of nodes that have forwarded the request. At 4, the request is not forwarded again.
    *
    * @generated from field: uint32 hops = 3;
    */
@@ -2688,7 +2695,7 @@ export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
  */
 export type ExplainResponse = Message<"mobula.v1.ExplainResponse"> & {
   /**
-   * Lines for a person.
+   * The explanation, as human-readable lines.
    *
    * @generated from field: string text = 1;
    */
@@ -2723,7 +2730,7 @@ export type ExplanationStep = Message<"mobula.v1.ExplanationStep"> & {
   depth: number;
 
   /**
-   * The line, for a person.
+   * The human-readable line.
    *
    * @generated from field: string text = 2;
    */
@@ -2814,7 +2821,7 @@ export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
  */
 export type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
   /**
-   * What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
+   * What it waits for, as readable text, such as "2 tasks"; empty if the node is shutting down.
    *
    * @generated from field: repeated string held = 1;
    */
@@ -2835,7 +2842,7 @@ export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
  */
 export type ShutdownRequest = Message<"mobula.v1.ShutdownRequest"> & {
   /**
-   * Why, for the log; at most 256 bytes.
+   * The reason, for the log; at most 256 bytes.
    *
    * @generated from field: string reason = 1;
    */
@@ -2877,14 +2884,14 @@ export const ShutdownResponseSchema: GenMessage<ShutdownResponse> = /*@__PURE__*
  */
 export enum Scope {
   /**
-   * Not set: the state of the node that is asked.
+   * Not set: the state of the receiving node.
    *
    * @generated from enum value: SCOPE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * The state of all nodes. The node that is asked asks the others, and waits three seconds for each.
+   * The state of all nodes. The receiving node asks the other nodes, and waits three seconds for each.
    *
    * @generated from enum value: SCOPE_CLUSTER = 1;
    */
@@ -2911,7 +2918,7 @@ export const ScopeSchema: GenEnum<Scope> = /*@__PURE__*/
  */
 export enum TaskState {
   /**
-   * Not set; as a filter, any.
+   * Not set. As a filter, it matches every state.
    *
    * @generated from enum value: TASK_STATE_UNSPECIFIED = 0;
    */
@@ -2973,7 +2980,7 @@ export const TaskStateSchema: GenEnum<TaskState> = /*@__PURE__*/
  */
 export enum ObjectState {
   /**
-   * Not set; as a filter, any.
+   * Not set. As a filter, it matches every state.
    *
    * @generated from enum value: OBJECT_STATE_UNSPECIFIED = 0;
    */
@@ -3014,42 +3021,42 @@ export const ObjectStateSchema: GenEnum<ObjectState> = /*@__PURE__*/
  */
 export enum WorkerState {
   /**
-   * Not set; as a filter, any.
+   * Not set. As a filter, it matches every state.
    *
    * @generated from enum value: WORKER_STATE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * Started, not ready.
+   * It has started, but is not ready yet.
    *
    * @generated from enum value: WORKER_STATE_STARTING = 1;
    */
   STARTING = 1,
 
   /**
-   * Ready, with nothing to do.
+   * It is ready, and has no work.
    *
    * @generated from enum value: WORKER_STATE_IDLE = 2;
    */
   IDLE = 2,
 
   /**
-   * Runs tasks or holds actors.
+   * It runs tasks or hosts actors.
    *
    * @generated from enum value: WORKER_STATE_BUSY = 3;
    */
   BUSY = 3,
 
   /**
-   * Accepts no new work, and is about to exit.
+   * It accepts no new work, and is about to exit.
    *
    * @generated from enum value: WORKER_STATE_ENDING = 4;
    */
   ENDING = 4,
 
   /**
-   * Has exited.
+   * It has exited.
    *
    * @generated from enum value: WORKER_STATE_ENDED = 5;
    */
@@ -3069,7 +3076,7 @@ export const WorkerStateSchema: GenEnum<WorkerState> = /*@__PURE__*/
  */
 export enum ExitType {
   /**
-   * Not set: it lives.
+   * Not set: the process is still running.
    *
    * @generated from enum value: EXIT_TYPE_UNSPECIFIED = 0;
    */
@@ -3131,7 +3138,7 @@ export enum RuntimeEnvState {
   UNSPECIFIED = 0,
 
   /**
-   * Nothing has needed it.
+   * No task or actor has needed it yet.
    *
    * @generated from enum value: RUNTIME_ENV_STATE_IDLE = 1;
    */
@@ -3179,35 +3186,35 @@ export enum EventSource {
   UNSPECIFIED = 0,
 
   /**
-   * A node began, or ended.
+   * A node started or stopped.
    *
    * @generated from enum value: EVENT_SOURCE_NODE = 1;
    */
   NODE = 1,
 
   /**
-   * A job began, or ended.
+   * A job started or finished.
    *
    * @generated from enum value: EVENT_SOURCE_JOB = 2;
    */
   JOB = 2,
 
   /**
-   * A worker process ended.
+   * A worker process exited.
    *
    * @generated from enum value: EVENT_SOURCE_WORKER = 3;
    */
   WORKER = 3,
 
   /**
-   * An actor ended.
+   * An actor died.
    *
    * @generated from enum value: EVENT_SOURCE_ACTOR = 4;
    */
   ACTOR = 4,
 
   /**
-   * A task failed. One event stands for all tasks of a FailureGroup, and has the id and the time of the first.
+   * A task failed. One event represents all tasks of a FailureGroup, and has the id and the time of the first.
    *
    * @generated from enum value: EVENT_SOURCE_TASK = 5;
    */
@@ -3595,7 +3602,8 @@ export const NodeService: GenService<{
     output: typeof ListEventsResponseSchema;
   },
   /**
-   * ListLogs lists the files in the node's directory of logs, by name. It is FAILED_PRECONDITION when the node keeps none, like ReadLog.
+   * ListLogs lists the files in the node's log directory, sorted by name. If the node keeps no logs, ListLogs and
+   * ReadLog fail with FAILED_PRECONDITION.
    *
    * @generated from rpc mobula.v1.NodeService.ListLogs
    */
@@ -3616,7 +3624,8 @@ export const NodeService: GenService<{
     output: typeof ReadLogResponseSchema;
   },
   /**
-   * Explain says in words why a task, an actor or an object is not ready. It is NOT_FOUND when the node does not know it.
+   * Explain describes why a task, an actor or an object is not ready. It fails with NOT_FOUND if the node does not know
+   * the id.
    *
    * @generated from rpc mobula.v1.NodeService.Explain
    */

@@ -21,7 +21,7 @@ export const file_mobula_v1_task: GenFile = /*@__PURE__*/
  */
 export type SchedulingStrategy = Message<"mobula.v1.SchedulingStrategy"> & {
   /**
-   * The strategy; none is the default hybrid policy.
+   * The strategy. If none is set, the default hybrid policy applies.
    *
    * @generated from oneof mobula.v1.SchedulingStrategy.kind
    */
@@ -109,14 +109,14 @@ export type SchedulingStrategy_PlacementGroup = Message<"mobula.v1.SchedulingStr
   placementGroupId: Uint8Array;
 
   /**
-   * The bundle, or -1 for any with room.
+   * The index of the bundle, or -1 for any bundle with free capacity.
    *
    * @generated from field: int32 bundle_index = 2;
    */
   bundleIndex: number;
 
   /**
-   * Whether tasks that this one submits run in the group too.
+   * Whether child tasks run in the group too.
    *
    * @generated from field: bool capture_child_tasks = 3;
    */
@@ -166,14 +166,14 @@ export const SchedulingStrategy_NodeLabelsSchema: GenMessage<SchedulingStrategy_
  */
 export type Options = Message<"mobula.v1.Options"> & {
   /**
-   * CPUs; default 1 for a task, 1 to place and 0 to run for an actor.
+   * CPUs. The default for a task is 1. By default, an actor needs 1 to be placed, and holds 0 while it runs.
    *
    * @generated from field: optional int64 num_cpus = 1;
    */
   numCpus?: bigint | undefined;
 
   /**
-   * GPUs; default 0; fractions only below one.
+   * GPUs; default 0. An amount above one GPU must be a whole number of GPUs.
    *
    * @generated from field: optional int64 num_gpus = 2;
    */
@@ -187,7 +187,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   memory?: bigint | undefined;
 
   /**
-   * Custom resources, name to units.
+   * Custom resources, as units by resource name.
    *
    * @generated from field: map<string, int64> resources = 4;
    */
@@ -208,7 +208,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   labelSelector: { [key: string]: string };
 
   /**
-   * Softer alternatives to label_selector, tried in order, as label expressions.
+   * Alternatives to label_selector, as label expressions. They are tried in order.
    *
    * @generated from field: repeated string fallback_strategy = 7;
    */
@@ -222,7 +222,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   schedulingStrategy?: SchedulingStrategy | undefined;
 
   /**
-   * Number of results; default as the function declares.
+   * The number of results. The default is the number that the function declares.
    *
    * @generated from field: optional int32 num_returns = 9;
    */
@@ -236,7 +236,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   streaming: boolean;
 
   /**
-   * Unread items at which the producer of a stream pauses; 0 is off.
+   * The number of unread items at which the producer of a stream pauses; 0 means no limit.
    *
    * @generated from field: int32 generator_backpressure = 11;
    */
@@ -257,14 +257,14 @@ export type Options = Message<"mobula.v1.Options"> & {
   retryExceptions: boolean;
 
   /**
-   * Registered error names to which retry_exceptions is limited; empty is any.
+   * Registered error names to which retry_exceptions is limited. If it is empty, all errors are retried.
    *
    * @generated from field: repeated string retry_exception_names = 14;
    */
   retryExceptionNames: string[];
 
   /**
-   * Runs after which the worker exits; 0 without limit.
+   * The number of calls after which the worker exits; 0 means no limit.
    *
    * @generated from field: int32 max_calls = 15;
    */
@@ -278,14 +278,14 @@ export type Options = Message<"mobula.v1.Options"> & {
   maxRestarts?: number | undefined;
 
   /**
-   * Retries of an actor's method; default 0, at most once; -1 means no limit.
+   * Retries of an actor's method; -1 means no limit. The default is 0, so a call runs at most once.
    *
    * @generated from field: optional int32 max_task_retries = 17;
    */
   maxTaskRetries?: number | undefined;
 
   /**
-   * Calls that may be pending at an actor; default -1: limited only by the job's budget.
+   * The maximum number of pending calls of an actor. With the default of -1, only the job's budget limits them.
    *
    * @generated from field: optional int32 max_pending_calls = 18;
    */
@@ -306,7 +306,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   concurrencyGroups: { [key: string]: number };
 
   /**
-   * The group of a method.
+   * The concurrency group of a method.
    *
    * @generated from field: string concurrency_group = 21;
    */
@@ -327,14 +327,14 @@ export type Options = Message<"mobula.v1.Options"> & {
   lifetime: Lifetime;
 
   /**
-   * Name of the actor, or a label of the task for people; at most 256 bytes.
+   * Name of the actor, or the display name of the task; at most 256 bytes.
    *
    * @generated from field: string name = 24;
    */
   name: string;
 
   /**
-   * Namespace of the name; default that of the job.
+   * Namespace of the name. The default is the job's namespace.
    *
    * @generated from field: string namespace = 25;
    */
@@ -348,7 +348,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   getIfExists: boolean;
 
   /**
-   * Environment of the worker process.
+   * Environment variables of the worker process.
    *
    * @generated from field: map<string, string> env = 27;
    */
@@ -369,7 +369,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   isolation: Isolation;
 
   /**
-   * Labels for people and queries; at most 64 of 256 bytes.
+   * Labels for display and queries; at most 64. Each name and each value has at most 256 bytes.
    *
    * @generated from field: map<string, string> labels = 30;
    */
@@ -383,7 +383,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   noTaskEvents: boolean;
 
   /**
-   * Whether tensors go by a device transport.
+   * Whether tensors are sent directly between devices. The node refuses this option.
    *
    * @generated from field: bool tensor_transport = 32;
    */
@@ -397,7 +397,8 @@ export type Options = Message<"mobula.v1.Options"> & {
   objectStoreMemory: bigint;
 
   /**
-   * Priority among the tasks and actors of the same job, from -9 to 9; default 0. Higher starts first. See Welcome.priorities.
+   * Priority among the tasks and actors of the same job, from -9 to 9; default 0. A higher priority starts first. See
+   * Welcome.priorities.
    *
    * @generated from field: optional sint32 priority = 34;
    */
@@ -433,7 +434,7 @@ export const OptionsSchema: GenMessage<Options> = /*@__PURE__*/
  */
 export type Template = Message<"mobula.v1.Template"> & {
   /**
-   * The number, chosen by the sender, from 1, dense; at most 65,535.
+   * The number, which the sender chooses. Numbers start at 1, have no gaps, and are at most 65,535.
    *
    * @generated from field: uint32 id = 1;
    */
@@ -454,14 +455,14 @@ export type Template = Message<"mobula.v1.Template"> & {
   name: string;
 
   /**
-   * Language that serves it.
+   * The language of the workers that run it.
    *
    * @generated from field: mobula.v1.Language language = 4;
    */
   language: Language;
 
   /**
-   * Fingerprint of the signature; 0 is unchecked.
+   * Fingerprint of the signature. If it is 0, it is not checked.
    *
    * @generated from field: uint64 fingerprint = 5;
    */
@@ -489,8 +490,9 @@ export type Template = Message<"mobula.v1.Template"> & {
   class: string;
 
   /**
-   * Object whose value is the code of the function or class, 20 bytes, for a language that ships code by value: a worker gets it when it
-   * first needs it, and the node holds it for as long as the template can be used. Empty when name says where the code is.
+   * For a language that sends code by value: the object that contains the code of the function or class, 20 bytes. A
+   * worker fetches the object when it first needs the code. The node holds the object for as long as the template can
+   * be used. It is empty if `name` locates the code.
    *
    * @generated from field: bytes definition = 9;
    */
@@ -504,38 +506,41 @@ export type Template = Message<"mobula.v1.Template"> & {
   portable: boolean;
 
   /**
-   * What a client that finds an actor by its name must know of its class, as the language defines it; at most 64 KiB, not read by the node.
+   * A description of the class, for a client that looks up the actor by its name; at most 64 KiB. Each language defines
+   * the format, and the node does not read it.
    *
    * @generated from field: bytes description = 11;
    */
   description: Uint8Array;
 
   /**
-   * Program that serves the function or class, an absolute path, when the language is Go and the driver is not such a program itself.
+   * The absolute path of the Go program that serves the function or class. It is set if the language is Go and the
+   * driver is not such a program itself.
    *
    * @generated from field: string executable = 12;
    */
   executable: string;
 
   /**
-   * The signature that the caller expects, in the format of internal/contract: the function's line and those of the types that it mentions.
-   * The worker refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
+   * The signature that the caller expects, in the format of internal/contract: the function's line and those of the
+   * types that it mentions. The worker refuses calls that cannot work. If it is empty, calls are not checked. The
+   * function "<connect>" has the lines of its whole module.
    *
    * @generated from field: string contract = 13;
    */
   contract: string;
 
   /**
-   * Slow Python packages that the code needs, in the order of their import; at most 16. Its workers wait for a zygote that has imported them.
-   * A node may ignore the list.
+   * Python packages that the code needs and that are slow to import, in the order of their import; at most 16. Its
+   * workers wait for a zygote that has imported them. A node may ignore the list.
    *
    * @generated from field: repeated string imports = 14;
    */
   imports: string[];
 
   /**
-   * For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest differs although the same
-   * method has computed it, the caller is warned. Empty is unknown.
+   * For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest
+   * differs although the same method has computed it, the caller is warned. It is empty if the digest is not known.
    *
    * @generated from field: string code_digest = 30;
    */
@@ -667,21 +672,21 @@ export const LanguageSchema: GenEnum<Language> = /*@__PURE__*/
  */
 export enum Isolation {
   /**
-   * The language's default: shared for Go, a process of its own for Python.
+   * The language's default. Go tasks share a process. Python and TypeScript tasks each have their own process.
    *
    * @generated from enum value: ISOLATION_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * With other tasks of the job.
+   * The process is shared with other tasks of the job.
    *
    * @generated from enum value: ISOLATION_SHARED = 1;
    */
   SHARED = 1,
 
   /**
-   * A process that runs nothing else meanwhile.
+   * The process runs nothing else at the same time.
    *
    * @generated from enum value: ISOLATION_PROCESS = 2;
    */
@@ -708,14 +713,14 @@ export enum Lifetime {
   UNSPECIFIED = 0,
 
   /**
-   * The default, said explicitly.
+   * The same as the default, but set explicitly.
    *
    * @generated from enum value: LIFETIME_NON_DETACHED = 1;
    */
   NON_DETACHED = 1,
 
   /**
-   * The actor lives until it is killed, exits, or the cluster ends.
+   * The actor runs until it is killed, it exits, or the cluster shuts down.
    *
    * @generated from enum value: LIFETIME_DETACHED = 2;
    */

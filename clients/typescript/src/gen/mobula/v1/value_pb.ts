@@ -15,7 +15,7 @@ export const file_mobula_v1_value: GenFile = /*@__PURE__*/
   fileDesc("ChVtb2J1bGEvdjEvdmFsdWUucHJvdG8SCW1vYnVsYS52MSJLCgVCbG9jaxIPCgdzZWdtZW50GAEgASgNEg4KBm9mZnNldBgCIAEoBBIMCgRzaXplGAMgASgEEhMKC3ByZWZlcl9jb3B5GAQgASgIIr0BCgVWYWx1ZRImCgZmb3JtYXQYASABKA4yFi5tb2J1bGEudjEuVmFsdWVGb3JtYXQSDAoEbWV0YRgCIAEoDBIPCgdidWZmZXJzGAMgAygMEgwKBHJlZnMYBCABKAwSHwoFYmxvY2sYBSABKAsyEC5tb2J1bGEudjEuQmxvY2sSEgoKYXdheV9ieXRlcxgGIAEoBBISCgphd2F5X3N0YW1wGAcgASgNEhYKDmF3YXlfYXRfc2VuZGVyGAggASgIIpgBCglFcnJvckxpbmsSDwoHbWVzc2FnZRgBIAEoCRIRCgl0eXBlX25hbWUYAiABKAkSEgoKcmVnaXN0ZXJlZBgDIAEoCRIhCgdwYXlsb2FkGAQgASgLMhAubW9idWxhLnYxLlZhbHVlEg4KBmNhdXNlcxgFIAEoDRIRCgl0eXBlX3BhdGgYBiABKAkSDQoFcGxhY2UYByABKBIiugMKCkVycm9yVmFsdWUSIgoEa2luZBgBIAEoDjIULm1vYnVsYS52MS5FcnJvcktpbmQSDwoHbWVzc2FnZRgCIAEoCRInCglleGVjdXRpb24YAyABKA4yFC5tb2J1bGEudjEuRXhlY3V0aW9uEhAKCGZ1bmN0aW9uGAQgASgJEg8KB3Rhc2tfaWQYBSABKAwSDwoHYXR0ZW1wdBgGIAEoDRILCgNwaWQYByABKAUSDAoEbm9kZRgIIAEoCRINCgVzdGFjaxgJIAEoCRIjCgVjaGFpbhgKIAMoCzIULm1vYnVsYS52MS5FcnJvckxpbmsSDAoEaGludBgLIAEoCRIRCgljYWxsX3NpdGUYDCABKAkSJAoFY2F1c2UYDSABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRImCgZyZWFzb24YDiABKA4yFi5tb2J1bGEudjEuRXJyb3JSZWFzb24SEAoIYWN0b3JfaWQYDyABKAwSEwoLYWN0b3JfY2xhc3MYECABKAkSEgoKYWN0b3JfbmFtZRgRIAEoCRIRCglvYmplY3RfaWQYEiABKAwSDgoGZGV0YWlsGBMgASgJKncKC1ZhbHVlRm9ybWF0EhwKGFZBTFVFX0ZPUk1BVF9VTlNQRUNJRklFRBAAEhgKFFZBTFVFX0ZPUk1BVF9NU0dQQUNLEAESGAoUVkFMVUVfRk9STUFUX1BJQ0tMRTUQAhIWChJWQUxVRV9GT1JNQVRfRVJST1IQAyrOBgoJRXJyb3JLaW5kEhoKFkVSUk9SX0tJTkRfVU5TUEVDSUZJRUQQABIaChZFUlJPUl9LSU5EX1RBU0tfRkFJTEVEEAESHQoZRVJST1JfS0lORF9XT1JLRVJfQ1JBU0hFRBACEhkKFUVSUk9SX0tJTkRfQUNUT1JfRElFRBADEiAKHEVSUk9SX0tJTkRfQUNUT1JfVU5BVkFJTEFCTEUQBBIYChRFUlJPUl9LSU5EX0NBTkNFTExFRBAFEiAKHEVSUk9SX0tJTkRfREVBRExJTkVfRVhDRUVERUQQBhIcChhFUlJPUl9LSU5EX1VOU0NIRURVTEFCTEUQBxIZChVFUlJPUl9LSU5EX1FVRVVFX0ZVTEwQCBIZChVFUlJPUl9LSU5EX1NUT1JFX0ZVTEwQCRIaChZFUlJPUl9LSU5EX09CSkVDVF9MT1NUEAoSGAoURVJST1JfS0lORF9OT0RFX0xPU1QQCxIfChtFUlJPUl9LSU5EX0lOVkFMSURfQVJHVU1FTlQQDBIYChRFUlJPUl9LSU5EX05PVF9GT1VORBANEh0KGUVSUk9SX0tJTkRfQUxSRUFEWV9FWElTVFMQDhIaChZFUlJPUl9LSU5EX1NUQUxFX1NUVUJTEA8SGAoURVJST1JfS0lORF9CQURfVkFMVUUQEBIaChZFUlJPUl9LSU5EX09VVF9PRl9ESVNLEBESFwoTRVJST1JfS0lORF9JTlRFUk5BTBASEhsKF0VSUk9SX0tJTkRfV09SS0VSX1NUQVJUEBMSIgoeRVJST1JfS0lORF9QRU5ESU5HX0NBTExTX0xJTUlUEBQSIAocRVJST1JfS0lORF9QRVJNSVNTSU9OX0RFTklFRBAVEhoKFkVSUk9SX0tJTkRfVU5BVkFJTEFCTEUQFhIdChlFUlJPUl9LSU5EX1NFU1NJT05fQ0xPU0VEEBcSHAoYRVJST1JfS0lORF9PVVRfT0ZfTUVNT1JZEBgSGgoWRVJST1JfS0lORF9SVU5USU1FX0VOVhAZEiYKIkVSUk9SX0tJTkRfUExBQ0VNRU5UX0dST1VQX1JFTU9WRUQQGhIiCh5FUlJPUl9LSU5EX1RJTUVfTElNSVRfRVhDRUVERUQQGyqGAwoLRXJyb3JSZWFzb24SHAoYRVJST1JfUkVBU09OX1VOU1BFQ0lGSUVEEAASIAocRVJST1JfUkVBU09OX0FSR1VNRU5UX0ZBSUxFRBABEiIKHkVSUk9SX1JFQVNPTl9SRVRSSUVTX0VYSEFVU1RFRBACEiAKHEVSUk9SX1JFQVNPTl9MSU5FQUdFX0VWSUNURUQQAxImCiJFUlJPUl9SRUFTT05fQUNUT1JfQ1JFQVRJT05fRkFJTEVEEAQSIwofRVJST1JfUkVBU09OX0FDVE9SX1BST0NFU1NfRElFRBAFEh0KGUVSUk9SX1JFQVNPTl9BQ1RPUl9LSUxMRUQQBhIdChlFUlJPUl9SRUFTT05fQUNUT1JfRVhJVEVEEAcSIwofRVJST1JfUkVBU09OX0FDVE9SX09VVF9PRl9TQ09QRRAIEh4KGkVSUk9SX1JFQVNPTl9BQ1RPUl9TVE9QUEVEEAkSIQodRVJST1JfUkVBU09OX0FDVE9SX09XTkVSX0RJRUQQCip5CglFeGVjdXRpb24SGQoVRVhFQ1VUSU9OX1VOU1BFQ0lGSUVEEAASGgoWRVhFQ1VUSU9OX05PVF9FWEVDVVRFRBABEh8KG0VYRUNVVElPTl9NQVlfSEFWRV9FWEVDVVRFRBACEhQKEEVYRUNVVElPTl9GQUlMRUQQA0I1WjNnaXRodWIuY29tL21vYnVsYS1kZXYvbW9idWxhL2dlbi9tb2J1bGEvdjE7bW9idWxhdjFiBnByb3RvMw");
 
 /**
- * Block is a place in a shared-memory segment.
+ * Block is a range of bytes in a shared-memory segment.
  *
  * @generated from message mobula.v1.Block
  */
@@ -84,7 +84,7 @@ export type Value = Message<"mobula.v1.Value"> & {
   buffers: Uint8Array[];
 
   /**
-   * The ids of all refs inside the value, 20 bytes each, one after the other, in the order in which the metadata numbers them.
+   * The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
    *
    * @generated from field: bytes refs = 4;
    */
@@ -105,8 +105,8 @@ export type Value = Message<"mobula.v1.Value"> & {
   awayBytes: bigint;
 
   /**
-   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A reconstructed value has
-   * another stamp than the lost one.
+   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+   * reconstructed value has a different stamp from the lost value.
    *
    * @generated from field: uint32 away_stamp = 7;
    */
@@ -141,7 +141,7 @@ export type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   message: string;
 
   /**
-   * The language's name of its type, for people ("*fs.PathError").
+   * The name of its type in its language, for display, such as "*fs.PathError".
    *
    * @generated from field: string type_name = 2;
    */
@@ -162,14 +162,16 @@ export type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   payload?: Value | undefined;
 
   /**
-   * How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a linear list.
+   * The number of its direct causes. They are the next links, and each is followed by its own causes. If the number is
+   * 0 in all links, the chain is a linear list.
    *
    * @generated from field: uint32 causes = 5;
    */
   causes: number;
 
   /**
-   * The type with its import path ("*io/fs.PathError"), by which processes of one program know it; empty when it has no name.
+   * The type with its import path ("*io/fs.PathError"), by which processes of one program identify it; empty if the
+   * type has no name.
    *
    * @generated from field: string type_path = 6;
    */
@@ -191,7 +193,8 @@ export const ErrorLinkSchema: GenMessage<ErrorLink> = /*@__PURE__*/
   messageDesc(file_mobula_v1_value, 2);
 
 /**
- * ErrorValue is an error as data: what happened, where, why, whether the work may have run, what to do.
+ * ErrorValue is an error as data. It says what happened, where and why, whether the work may have run, and what the
+ * user can do.
  *
  * @generated from message mobula.v1.ErrorValue
  */
@@ -204,7 +207,7 @@ export type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
   kind: ErrorKind;
 
   /**
-   * One sentence that a person understands; at most 64 KiB.
+   * One human-readable sentence; at most 64 KiB.
    *
    * @generated from field: string message = 2;
    */
@@ -267,7 +270,7 @@ export type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
   chain: ErrorLink[];
 
   /**
-   * What to do about it, for a person.
+   * Advice on what the user can do about the error.
    *
    * @generated from field: string hint = 11;
    */
@@ -281,7 +284,7 @@ export type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
   callSite: string;
 
   /**
-   * The error that led to this one (an argument's failure, the death of an actor's constructor).
+   * The error that caused this error, such as the failure of an argument or of an actor's constructor.
    *
    * @generated from field: mobula.v1.ErrorValue cause = 13;
    */
@@ -379,7 +382,7 @@ export const ValueFormatSchema: GenEnum<ValueFormat> = /*@__PURE__*/
   enumDesc(file_mobula_v1_value, 0);
 
 /**
- * ErrorKind is what happened, as a program branches on it.
+ * ErrorKind classifies an error. Programs branch on it.
  *
  * @generated from enum mobula.v1.ErrorKind
  */
@@ -448,7 +451,7 @@ export enum ErrorKind {
   QUEUE_FULL = 8,
 
   /**
-   * The object store cannot hold the object, now or ever, as the message says.
+   * The object does not fit into the object store. The message says whether that is temporary or permanent.
    *
    * @generated from enum value: ERROR_KIND_STORE_FULL = 9;
    */
@@ -497,7 +500,7 @@ export enum ErrorKind {
   STALE_STUBS = 15,
 
   /**
-   * A value cannot be sent, or cannot be read as the wanted type.
+   * A value cannot be sent, or cannot be read as the requested type.
    *
    * @generated from enum value: ERROR_KIND_BAD_VALUE = 16;
    */
@@ -518,7 +521,7 @@ export enum ErrorKind {
   INTERNAL = 18,
 
   /**
-   * A worker process could not be started, or did not take over.
+   * A worker process could not be started, or did not begin to act as a worker.
    *
    * @generated from enum value: ERROR_KIND_WORKER_START = 19;
    */
@@ -546,7 +549,7 @@ export enum ErrorKind {
   UNAVAILABLE = 22,
 
   /**
-   * The job or session ended before the work did.
+   * The job or session ended before the work finished.
    *
    * @generated from enum value: ERROR_KIND_SESSION_CLOSED = 23;
    */
@@ -594,7 +597,7 @@ export const ErrorKindSchema: GenEnum<ErrorKind> = /*@__PURE__*/
  */
 export enum ErrorReason {
   /**
-   * Not set: there is no more to say than the kind, or the sender is older than this field.
+   * Not set: the kind needs no further reason, or the sender is older than this field.
    *
    * @generated from enum value: ERROR_REASON_UNSPECIFIED = 0;
    */

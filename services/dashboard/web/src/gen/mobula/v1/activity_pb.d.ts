@@ -2,7 +2,8 @@
 // @generated from file mobula/v1/activity.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// What the nodes record about work: progress, failures, waiting tasks, the task stream, and the use of the machines.
+// What the nodes record about work: progress, failures, waiting tasks, the task stream, and the resource usage of the
+// machines.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
@@ -23,7 +24,7 @@ export declare const file_mobula_v1_activity: GenFile;
  */
 export declare type GetProgressRequest = Message<"mobula.v1.GetProgressRequest"> & {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -45,7 +46,7 @@ export declare type GetProgressRequest = Message<"mobula.v1.GetProgressRequest">
  */
 export declare type GetProgressRequestJson = {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -156,7 +157,7 @@ export declare type JobProgress = Message<"mobula.v1.JobProgress"> & {
   jobId: Uint8Array;
 
   /**
-   * The command line of the driver, at most 1,000 bytes; empty where the system does not tell it.
+   * The command line of the driver, at most 1,000 bytes; empty where the system does not report it.
    *
    * @generated from field: string entrypoint = 2;
    */
@@ -177,7 +178,8 @@ export declare type JobProgress = Message<"mobula.v1.JobProgress"> & {
   total?: FunctionProgress | undefined;
 
   /**
-   * The functions, in the order of their first submission. A node tells 500 functions apart, and counts all further ones as "(other)".
+   * The functions, in the order of their first submission. A node counts 500 functions separately, and counts all
+   * further ones as "(other)".
    *
    * @generated from field: repeated mobula.v1.FunctionProgress functions = 5;
    */
@@ -198,8 +200,8 @@ export declare type JobProgress = Message<"mobula.v1.JobProgress"> & {
   argumentsOmitted: bigint;
 
   /**
-   * The groups of failed tasks, the largest first. Consequences come after all others: the groups with from_argument, and the tasks that
-   * were cancelled or whose job ended.
+   * The groups of failed tasks, the largest first. Failures that are only consequences come last. These are the groups
+   * with from_argument, and the tasks that were cancelled or whose job ended.
    *
    * @generated from field: repeated mobula.v1.FailureGroup failures = 8;
    */
@@ -234,7 +236,7 @@ export declare type JobProgressJson = {
   jobId?: string;
 
   /**
-   * The command line of the driver, at most 1,000 bytes; empty where the system does not tell it.
+   * The command line of the driver, at most 1,000 bytes; empty where the system does not report it.
    *
    * @generated from field: string entrypoint = 2;
    */
@@ -255,7 +257,8 @@ export declare type JobProgressJson = {
   total?: FunctionProgressJson;
 
   /**
-   * The functions, in the order of their first submission. A node tells 500 functions apart, and counts all further ones as "(other)".
+   * The functions, in the order of their first submission. A node counts 500 functions separately, and counts all
+   * further ones as "(other)".
    *
    * @generated from field: repeated mobula.v1.FunctionProgress functions = 5;
    */
@@ -276,8 +279,8 @@ export declare type JobProgressJson = {
   argumentsOmitted?: string;
 
   /**
-   * The groups of failed tasks, the largest first. Consequences come after all others: the groups with from_argument, and the tasks that
-   * were cancelled or whose job ended.
+   * The groups of failed tasks, the largest first. Failures that are only consequences come last. These are the groups
+   * with from_argument, and the tasks that were cancelled or whose job ended.
    *
    * @generated from field: repeated mobula.v1.FailureGroup failures = 8;
    */
@@ -396,14 +399,14 @@ export declare type FunctionProgress = Message<"mobula.v1.FunctionProgress"> & {
   medianNs: bigint;
 
   /**
-   * Their 95th percentile, likewise.
+   * The 95th percentile of those run times, with the same unit and precision; 0 if there are none.
    *
    * @generated from field: int64 p95_ns = 13;
    */
   p95Ns: bigint;
 
   /**
-   * The longest of them, exactly.
+   * The longest run time in nanoseconds. It is exact.
    *
    * @generated from field: int64 max_ns = 14;
    */
@@ -530,14 +533,14 @@ export declare type FunctionProgressJson = {
   medianNs?: string;
 
   /**
-   * Their 95th percentile, likewise.
+   * The 95th percentile of those run times, with the same unit and precision; 0 if there are none.
    *
    * @generated from field: int64 p95_ns = 13;
    */
   p95Ns?: string;
 
   /**
-   * The longest of them, exactly.
+   * The longest run time in nanoseconds. It is exact.
    *
    * @generated from field: int64 max_ns = 14;
    */
@@ -599,7 +602,7 @@ export declare type FunctionEdge = Message<"mobula.v1.FunctionEdge"> & {
   consumer: string;
 
   /**
-   * How many arguments.
+   * The number of arguments.
    *
    * @generated from field: uint64 count = 3;
    */
@@ -634,7 +637,7 @@ export declare type FunctionEdgeJson = {
   consumer?: string;
 
   /**
-   * How many arguments.
+   * The number of arguments.
    *
    * @generated from field: uint64 count = 3;
    */
@@ -689,7 +692,7 @@ export declare type FailureGroup = Message<"mobula.v1.FailureGroup"> & {
   fromArgument: boolean;
 
   /**
-   * How many tasks.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 5;
    */
@@ -766,7 +769,7 @@ export declare type FailureGroupJson = {
   fromArgument?: boolean;
 
   /**
-   * How many tasks.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 5;
    */
@@ -815,13 +818,13 @@ export declare type FailureGroupJson = {
 export declare const FailureGroupSchema: GenMessage<FailureGroup, {jsonType: FailureGroupJson}>;
 
 /**
- * GetWaitingRequest asks what waits.
+ * GetWaitingRequest asks for the work that is waiting.
  *
  * @generated from message mobula.v1.GetWaitingRequest
  */
 export declare type GetWaitingRequest = Message<"mobula.v1.GetWaitingRequest"> & {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -835,7 +838,7 @@ export declare type GetWaitingRequest = Message<"mobula.v1.GetWaitingRequest"> &
   jobId: Uint8Array;
 
   /**
-   * Whether only the autoscaler's report is wanted. No other node is asked for it.
+   * Whether to return only the autoscaler's report. The node then asks no other node.
    *
    * @generated from field: bool autoscaler_only = 3;
    */
@@ -843,13 +846,13 @@ export declare type GetWaitingRequest = Message<"mobula.v1.GetWaitingRequest"> &
 };
 
 /**
- * GetWaitingRequest asks what waits.
+ * GetWaitingRequest asks for the work that is waiting.
  *
  * @generated from message mobula.v1.GetWaitingRequest
  */
 export declare type GetWaitingRequestJson = {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -863,7 +866,7 @@ export declare type GetWaitingRequestJson = {
   jobId?: string;
 
   /**
-   * Whether only the autoscaler's report is wanted. No other node is asked for it.
+   * Whether to return only the autoscaler's report. The node then asks no other node.
    *
    * @generated from field: bool autoscaler_only = 3;
    */
@@ -877,7 +880,7 @@ export declare type GetWaitingRequestJson = {
 export declare const GetWaitingRequestSchema: GenMessage<GetWaitingRequest, {jsonType: GetWaitingRequestJson}>;
 
 /**
- * GetWaitingResponse says what waits, and why.
+ * GetWaitingResponse lists the work that is waiting, and the reasons.
  *
  * @generated from message mobula.v1.GetWaitingResponse
  */
@@ -904,7 +907,7 @@ export declare type GetWaitingResponse = Message<"mobula.v1.GetWaitingResponse">
   demands: Demand[];
 
   /**
-   * The deadlocks that the nodes have detected and that still last; at most 20 of each node.
+   * The deadlocks that the nodes have detected and that still exist; at most 20 of each node.
    *
    * @generated from field: repeated mobula.v1.Deadlock deadlocks = 4;
    */
@@ -934,7 +937,7 @@ export declare type GetWaitingResponse = Message<"mobula.v1.GetWaitingResponse">
 };
 
 /**
- * GetWaitingResponse says what waits, and why.
+ * GetWaitingResponse lists the work that is waiting, and the reasons.
  *
  * @generated from message mobula.v1.GetWaitingResponse
  */
@@ -961,7 +964,7 @@ export declare type GetWaitingResponseJson = {
   demands?: DemandJson[];
 
   /**
-   * The deadlocks that the nodes have detected and that still last; at most 20 of each node.
+   * The deadlocks that the nodes have detected and that still exist; at most 20 of each node.
    *
    * @generated from field: repeated mobula.v1.Deadlock deadlocks = 4;
    */
@@ -1031,35 +1034,36 @@ export declare type WaitingGroup = Message<"mobula.v1.WaitingGroup"> & {
   reason: WaitReason;
 
   /**
-   * The reason in words, with its amounts, such as "short of GPU: needs 1, 0 of 0 free".
+   * The reason as readable text, with its amounts, such as "short of GPU: needs 1, 0 of 0 free".
    *
    * @generated from field: string detail = 5;
    */
   detail: string;
 
   /**
-   * How many tasks.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 6;
    */
   count: bigint;
 
   /**
-   * When the task below was submitted, Unix time in nanoseconds; 0 if that is not known.
+   * When the task in task_id was submitted, Unix time in nanoseconds; 0 if that is not known.
    *
    * @generated from field: int64 since_unix_ns = 7;
    */
   sinceUnixNs: bigint;
 
   /**
-   * One of the tasks, 16 bytes, for GetTask and Explain. It is usually the oldest. It is empty for placement groups, and rarely for others.
+   * One of the tasks, 16 bytes, for GetTask and Explain. It is usually the oldest. It is empty for placement groups,
+   * and in rare cases for tasks.
    *
    * @generated from field: bytes task_id = 8;
    */
   taskId: Uint8Array;
 
   /**
-   * What each task needs, name to units; memory in bytes.
+   * The resources that each task needs, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 9;
    */
@@ -1108,35 +1112,36 @@ export declare type WaitingGroupJson = {
   reason?: WaitReasonJson;
 
   /**
-   * The reason in words, with its amounts, such as "short of GPU: needs 1, 0 of 0 free".
+   * The reason as readable text, with its amounts, such as "short of GPU: needs 1, 0 of 0 free".
    *
    * @generated from field: string detail = 5;
    */
   detail?: string;
 
   /**
-   * How many tasks.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 6;
    */
   count?: string;
 
   /**
-   * When the task below was submitted, Unix time in nanoseconds; 0 if that is not known.
+   * When the task in task_id was submitted, Unix time in nanoseconds; 0 if that is not known.
    *
    * @generated from field: int64 since_unix_ns = 7;
    */
   sinceUnixNs?: string;
 
   /**
-   * One of the tasks, 16 bytes, for GetTask and Explain. It is usually the oldest. It is empty for placement groups, and rarely for others.
+   * One of the tasks, 16 bytes, for GetTask and Explain. It is usually the oldest. It is empty for placement groups,
+   * and in rare cases for tasks.
    *
    * @generated from field: bytes task_id = 8;
    */
   taskId?: string;
 
   /**
-   * What each task needs, name to units; memory in bytes.
+   * The resources that each task needs, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 9;
    */
@@ -1163,14 +1168,14 @@ export declare const WaitingGroupSchema: GenMessage<WaitingGroup, {jsonType: Wai
  */
 export declare type Demand = Message<"mobula.v1.Demand"> & {
   /**
-   * What each task, actor or placement group needs, name to units; memory in bytes.
+   * The resources that each task, actor or placement group needs, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 1;
    */
   resources: { [key: string]: bigint };
 
   /**
-   * How many wait.
+   * The number of waiting tasks, actors or placement groups.
    *
    * @generated from field: uint64 count = 2;
    */
@@ -1191,7 +1196,7 @@ export declare type Demand = Message<"mobula.v1.Demand"> & {
   infeasible: boolean;
 
   /**
-   * The condition on the node that is not met, in words, such as a label; empty if there is none.
+   * The condition on the node that is not met, as readable text, such as a label; empty if there is none.
    *
    * @generated from field: string constraint = 5;
    */
@@ -1240,14 +1245,14 @@ export declare type Demand = Message<"mobula.v1.Demand"> & {
  */
 export declare type DemandJson = {
   /**
-   * What each task, actor or placement group needs, name to units; memory in bytes.
+   * The resources that each task, actor or placement group needs, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 1;
    */
   resources?: { [key: string]: string };
 
   /**
-   * How many wait.
+   * The number of waiting tasks, actors or placement groups.
    *
    * @generated from field: uint64 count = 2;
    */
@@ -1268,7 +1273,7 @@ export declare type DemandJson = {
   infeasible?: boolean;
 
   /**
-   * The condition on the node that is not met, in words, such as a label; empty if there is none.
+   * The condition on the node that is not met, as readable text, such as a label; empty if there is none.
    *
    * @generated from field: string constraint = 5;
    */
@@ -1358,14 +1363,14 @@ export declare type AutoscalerStatus = Message<"mobula.v1.AutoscalerStatus"> & {
   groups: NodeGroupStatus[];
 
   /**
-   * What it does about the waiting work and the requested resources; at most 50, those that it cannot meet first.
+   * Its plans for the waiting work and the requested resources; at most 50. Demands that it cannot meet come first.
    *
    * @generated from field: repeated mobula.v1.DemandOutlook demands = 6;
    */
   demands: DemandOutlook[];
 
   /**
-   * What keeps it from working as configured, in words; at most 20.
+   * The problems that keep it from working as configured, as readable text; at most 20.
    *
    * @generated from field: repeated string problems = 7;
    */
@@ -1421,14 +1426,14 @@ export declare type AutoscalerStatusJson = {
   groups?: NodeGroupStatusJson[];
 
   /**
-   * What it does about the waiting work and the requested resources; at most 50, those that it cannot meet first.
+   * Its plans for the waiting work and the requested resources; at most 50. Demands that it cannot meet come first.
    *
    * @generated from field: repeated mobula.v1.DemandOutlook demands = 6;
    */
   demands?: DemandOutlookJson[];
 
   /**
-   * What keeps it from working as configured, in words; at most 20.
+   * The problems that keep it from working as configured, as readable text; at most 20.
    *
    * @generated from field: repeated string problems = 7;
    */
@@ -1449,7 +1454,7 @@ export declare type AutoscalerStatusJson = {
 export declare const AutoscalerStatusSchema: GenMessage<AutoscalerStatus, {jsonType: AutoscalerStatusJson}>;
 
 /**
- * Whether an autoscaler works.
+ * State says whether the autoscaler is running.
  *
  * @generated from enum mobula.v1.AutoscalerStatus.State
  */
@@ -1476,7 +1481,7 @@ export enum AutoscalerStatus_State {
   STOPPED = 2,
 
   /**
-   * It has not reported for 30 seconds, and has not said that it stops.
+   * It has not reported for 30 seconds, and has not announced that it is stopping.
    *
    * @generated from enum value: STATE_SILENT = 3;
    */
@@ -1484,7 +1489,7 @@ export enum AutoscalerStatus_State {
 }
 
 /**
- * Whether an autoscaler works.
+ * State says whether the autoscaler is running.
  *
  * @generated from enum mobula.v1.AutoscalerStatus.State
  */
@@ -1509,21 +1514,21 @@ export declare type NodeGroupStatus = Message<"mobula.v1.NodeGroupStatus"> & {
   name: string;
 
   /**
-   * The least number of nodes.
+   * The minimum number of nodes.
    *
    * @generated from field: uint32 min = 2;
    */
   min: number;
 
   /**
-   * The greatest number of nodes.
+   * The maximum number of nodes.
    *
    * @generated from field: uint32 max = 3;
    */
   max: number;
 
   /**
-   * The nodes that take work.
+   * The nodes that accept work.
    *
    * @generated from field: uint32 running = 4;
    */
@@ -1551,7 +1556,7 @@ export declare type NodeGroupStatus = Message<"mobula.v1.NodeGroupStatus"> & {
   leaving: number;
 
   /**
-   * What each node has, in words.
+   * The resources of each node, as readable text.
    *
    * @generated from field: string resources = 8;
    */
@@ -1572,21 +1577,21 @@ export declare type NodeGroupStatusJson = {
   name?: string;
 
   /**
-   * The least number of nodes.
+   * The minimum number of nodes.
    *
    * @generated from field: uint32 min = 2;
    */
   min?: number;
 
   /**
-   * The greatest number of nodes.
+   * The maximum number of nodes.
    *
    * @generated from field: uint32 max = 3;
    */
   max?: number;
 
   /**
-   * The nodes that take work.
+   * The nodes that accept work.
    *
    * @generated from field: uint32 running = 4;
    */
@@ -1614,7 +1619,7 @@ export declare type NodeGroupStatusJson = {
   leaving?: number;
 
   /**
-   * What each node has, in words.
+   * The resources of each node, as readable text.
    *
    * @generated from field: string resources = 8;
    */
@@ -1634,14 +1639,14 @@ export declare const NodeGroupStatusSchema: GenMessage<NodeGroupStatus, {jsonTyp
  */
 export declare type DemandOutlook = Message<"mobula.v1.DemandOutlook"> & {
   /**
-   * The demand in words, such as "3 x {CPU 1, GPU 1}".
+   * The demand as readable text, such as "3 x {CPU 1, GPU 1}".
    *
    * @generated from field: string demand = 1;
    */
   demand: string;
 
   /**
-   * What will happen to it, in words.
+   * What will happen to it, as readable text.
    *
    * @generated from field: string outlook = 2;
    */
@@ -1683,14 +1688,14 @@ export declare type DemandOutlook = Message<"mobula.v1.DemandOutlook"> & {
  */
 export declare type DemandOutlookJson = {
   /**
-   * The demand in words, such as "3 x {CPU 1, GPU 1}".
+   * The demand as readable text, such as "3 x {CPU 1, GPU 1}".
    *
    * @generated from field: string demand = 1;
    */
   demand?: string;
 
   /**
-   * What will happen to it, in words.
+   * What will happen to it, as readable text.
    *
    * @generated from field: string outlook = 2;
    */
@@ -1738,14 +1743,14 @@ export declare const DemandOutlookSchema: GenMessage<DemandOutlook, {jsonType: D
  */
 export declare type AutoscalerAction = Message<"mobula.v1.AutoscalerAction"> & {
   /**
-   * When, Unix time in nanoseconds.
+   * When it happened, Unix time in nanoseconds.
    *
    * @generated from field: int64 unix_ns = 1;
    */
   unixNs: bigint;
 
   /**
-   * What and why, in words.
+   * The action and its reason, as readable text.
    *
    * @generated from field: string text = 2;
    */
@@ -1759,14 +1764,14 @@ export declare type AutoscalerAction = Message<"mobula.v1.AutoscalerAction"> & {
  */
 export declare type AutoscalerActionJson = {
   /**
-   * When, Unix time in nanoseconds.
+   * When it happened, Unix time in nanoseconds.
    *
    * @generated from field: int64 unix_ns = 1;
    */
   unixNs?: string;
 
   /**
-   * What and why, in words.
+   * The action and its reason, as readable text.
    *
    * @generated from field: string text = 2;
    */
@@ -1972,7 +1977,7 @@ export declare type WaitingTaskJson = {
 export declare const WaitingTaskSchema: GenMessage<WaitingTask, {jsonType: WaitingTaskJson}>;
 
 /**
- * WaitCondition is met when enough of some tasks have finished.
+ * WaitCondition is met when `count` of its tasks have finished.
  *
  * @generated from message mobula.v1.WaitCondition
  */
@@ -1985,7 +1990,7 @@ export declare type WaitCondition = Message<"mobula.v1.WaitCondition"> & {
   taskIds: Uint8Array[];
 
   /**
-   * How many of them are enough.
+   * The number of these tasks that must finish.
    *
    * @generated from field: uint32 count = 2;
    */
@@ -1993,7 +1998,7 @@ export declare type WaitCondition = Message<"mobula.v1.WaitCondition"> & {
 };
 
 /**
- * WaitCondition is met when enough of some tasks have finished.
+ * WaitCondition is met when `count` of its tasks have finished.
  *
  * @generated from message mobula.v1.WaitCondition
  */
@@ -2006,7 +2011,7 @@ export declare type WaitConditionJson = {
   taskIds?: string[];
 
   /**
-   * How many of them are enough.
+   * The number of these tasks that must finish.
    *
    * @generated from field: uint32 count = 2;
    */
@@ -2026,7 +2031,7 @@ export declare const WaitConditionSchema: GenMessage<WaitCondition, {jsonType: W
  */
 export declare type GetTaskStreamRequest = Message<"mobula.v1.GetTaskStreamRequest"> & {
   /**
-   * Whose workers.
+   * The nodes whose workers are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -2040,21 +2045,22 @@ export declare type GetTaskStreamRequest = Message<"mobula.v1.GetTaskStreamReque
   jobId: Uint8Array;
 
   /**
-   * The beginning of the window, Unix time in nanoseconds; 0 is the job's first task.
+   * The beginning of the window, Unix time in nanoseconds; 0 means the job's first task.
    *
    * @generated from field: int64 from_unix_ns = 3;
    */
   fromUnixNs: bigint;
 
   /**
-   * The end of the window; 0 is now, or the job's last task if none runs.
+   * The end of the window; 0 means now, or the job's last task if none runs.
    *
    * @generated from field: int64 to_unix_ns = 4;
    */
   toUnixNs: bigint;
 
   /**
-   * The width of the picture, at most 4,000; 0 is 1,000. Neighbours that fit into two pixels are folded into one span.
+   * The width of the picture, at most 4,000; 0 means 1,000. Adjacent attempts that fit into two pixels are merged into
+   * one span.
    *
    * @generated from field: uint32 pixels = 5;
    */
@@ -2068,7 +2074,7 @@ export declare type GetTaskStreamRequest = Message<"mobula.v1.GetTaskStreamReque
  */
 export declare type GetTaskStreamRequestJson = {
   /**
-   * Whose workers.
+   * The nodes whose workers are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -2082,21 +2088,22 @@ export declare type GetTaskStreamRequestJson = {
   jobId?: string;
 
   /**
-   * The beginning of the window, Unix time in nanoseconds; 0 is the job's first task.
+   * The beginning of the window, Unix time in nanoseconds; 0 means the job's first task.
    *
    * @generated from field: int64 from_unix_ns = 3;
    */
   fromUnixNs?: string;
 
   /**
-   * The end of the window; 0 is now, or the job's last task if none runs.
+   * The end of the window; 0 means now, or the job's last task if none runs.
    *
    * @generated from field: int64 to_unix_ns = 4;
    */
   toUnixNs?: string;
 
   /**
-   * The width of the picture, at most 4,000; 0 is 1,000. Neighbours that fit into two pixels are folded into one span.
+   * The width of the picture, at most 4,000; 0 means 1,000. Adjacent attempts that fit into two pixels are merged into
+   * one span.
    *
    * @generated from field: uint32 pixels = 5;
    */
@@ -2110,13 +2117,14 @@ export declare type GetTaskStreamRequestJson = {
 export declare const GetTaskStreamRequestSchema: GenMessage<GetTaskStreamRequest, {jsonType: GetTaskStreamRequestJson}>;
 
 /**
- * GetTaskStreamResponse has the task stream. It has at most 10,000 spans: if necessary, it is folded more than was asked for.
+ * GetTaskStreamResponse has the task stream. It has at most 10,000 spans. If necessary, more attempts are merged than
+ * `pixels` requires.
  *
  * @generated from message mobula.v1.GetTaskStreamResponse
  */
 export declare type GetTaskStreamResponse = Message<"mobula.v1.GetTaskStreamResponse"> & {
   /**
-   * The lanes, by node and by the start of their worker; at most 512.
+   * The lanes, sorted by node and by the start of their worker; at most 512.
    *
    * @generated from field: repeated mobula.v1.TaskLane lanes = 1;
    */
@@ -2152,13 +2160,14 @@ export declare type GetTaskStreamResponse = Message<"mobula.v1.GetTaskStreamResp
 };
 
 /**
- * GetTaskStreamResponse has the task stream. It has at most 10,000 spans: if necessary, it is folded more than was asked for.
+ * GetTaskStreamResponse has the task stream. It has at most 10,000 spans. If necessary, more attempts are merged than
+ * `pixels` requires.
  *
  * @generated from message mobula.v1.GetTaskStreamResponse
  */
 export declare type GetTaskStreamResponseJson = {
   /**
-   * The lanes, by node and by the start of their worker; at most 512.
+   * The lanes, sorted by node and by the start of their worker; at most 512.
    *
    * @generated from field: repeated mobula.v1.TaskLane lanes = 1;
    */
@@ -2220,7 +2229,7 @@ export declare type TaskLane = Message<"mobula.v1.TaskLane"> & {
   workerId: Uint8Array;
 
   /**
-   * The worker's process.
+   * The worker's process id.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -2234,7 +2243,7 @@ export declare type TaskLane = Message<"mobula.v1.TaskLane"> & {
   lane: number;
 
   /**
-   * The spans, by their beginning.
+   * The spans, sorted by their start time.
    *
    * @generated from field: repeated mobula.v1.TaskSpan spans = 5;
    */
@@ -2262,7 +2271,7 @@ export declare type TaskLaneJson = {
   workerId?: string;
 
   /**
-   * The worker's process.
+   * The worker's process id.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -2276,7 +2285,7 @@ export declare type TaskLaneJson = {
   lane?: number;
 
   /**
-   * The spans, by their beginning.
+   * The spans, sorted by their start time.
    *
    * @generated from field: repeated mobula.v1.TaskSpan spans = 5;
    */
@@ -2290,7 +2299,7 @@ export declare type TaskLaneJson = {
 export declare const TaskLaneSchema: GenMessage<TaskLane, {jsonType: TaskLaneJson}>;
 
 /**
- * TaskSpan is one attempt of a task, or several attempts that are folded into one span.
+ * TaskSpan is one attempt of a task, or several attempts that are merged into one span.
  *
  * @generated from message mobula.v1.TaskSpan
  */
@@ -2310,14 +2319,14 @@ export declare type TaskSpan = Message<"mobula.v1.TaskSpan"> & {
   lengthNs: bigint;
 
   /**
-   * How much of that time tasks ran. It is less than length_ns if there were pauses between folded attempts.
+   * How much of that time tasks ran. It is less than length_ns if there were pauses between merged attempts.
    *
    * @generated from field: int64 busy_ns = 3;
    */
   busyNs: bigint;
 
   /**
-   * How many attempts.
+   * The number of attempts.
    *
    * @generated from field: uint32 count = 4;
    */
@@ -2331,14 +2340,14 @@ export declare type TaskSpan = Message<"mobula.v1.TaskSpan"> & {
   failed: number;
 
   /**
-   * The function of the task below.
+   * The function of the task in task_id.
    *
    * @generated from field: string function = 6;
    */
   function: string;
 
   /**
-   * The task, 16 bytes. Of folded attempts it is one that failed, and otherwise the slowest.
+   * The task, 16 bytes. For merged attempts, it is a task that failed, or the slowest task if none failed.
    *
    * @generated from field: bytes task_id = 7;
    */
@@ -2353,7 +2362,7 @@ export declare type TaskSpan = Message<"mobula.v1.TaskSpan"> & {
 };
 
 /**
- * TaskSpan is one attempt of a task, or several attempts that are folded into one span.
+ * TaskSpan is one attempt of a task, or several attempts that are merged into one span.
  *
  * @generated from message mobula.v1.TaskSpan
  */
@@ -2373,14 +2382,14 @@ export declare type TaskSpanJson = {
   lengthNs?: string;
 
   /**
-   * How much of that time tasks ran. It is less than length_ns if there were pauses between folded attempts.
+   * How much of that time tasks ran. It is less than length_ns if there were pauses between merged attempts.
    *
    * @generated from field: int64 busy_ns = 3;
    */
   busyNs?: string;
 
   /**
-   * How many attempts.
+   * The number of attempts.
    *
    * @generated from field: uint32 count = 4;
    */
@@ -2394,14 +2403,14 @@ export declare type TaskSpanJson = {
   failed?: number;
 
   /**
-   * The function of the task below.
+   * The function of the task in task_id.
    *
    * @generated from field: string function = 6;
    */
   function?: string;
 
   /**
-   * The task, 16 bytes. Of folded attempts it is one that failed, and otherwise the slowest.
+   * The task, 16 bytes. For merged attempts, it is a task that failed, or the slowest task if none failed.
    *
    * @generated from field: bytes task_id = 7;
    */
@@ -2428,7 +2437,7 @@ export declare const TaskSpanSchema: GenMessage<TaskSpan, {jsonType: TaskSpanJso
  */
 export declare type GetTaskRequest = Message<"mobula.v1.GetTaskRequest"> & {
   /**
-   * Where to look.
+   * The nodes to search.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -2449,7 +2458,7 @@ export declare type GetTaskRequest = Message<"mobula.v1.GetTaskRequest"> & {
  */
 export declare type GetTaskRequestJson = {
   /**
-   * Where to look.
+   * The nodes to search.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -2636,7 +2645,7 @@ export declare type TaskAttempt = Message<"mobula.v1.TaskAttempt"> & {
   workerId: Uint8Array;
 
   /**
-   * The worker's process; 0 if the node was lost.
+   * The worker's process id; 0 if the node was lost.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -2685,7 +2694,7 @@ export declare type TaskAttemptJson = {
   workerId?: string;
 
   /**
-   * The worker's process; 0 if the node was lost.
+   * The worker's process id; 0 if the node was lost.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -2810,13 +2819,13 @@ export declare type TaskArgumentJson = {
 export declare const TaskArgumentSchema: GenMessage<TaskArgument, {jsonType: TaskArgumentJson}>;
 
 /**
- * GetUsageRequest asks for the use of nodes.
+ * GetUsageRequest asks for the resource usage of nodes.
  *
  * @generated from message mobula.v1.GetUsageRequest
  */
 export declare type GetUsageRequest = Message<"mobula.v1.GetUsageRequest"> & {
   /**
-   * Which nodes.
+   * The nodes whose usage is requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -2845,13 +2854,13 @@ export declare type GetUsageRequest = Message<"mobula.v1.GetUsageRequest"> & {
 };
 
 /**
- * GetUsageRequest asks for the use of nodes.
+ * GetUsageRequest asks for the resource usage of nodes.
  *
  * @generated from message mobula.v1.GetUsageRequest
  */
 export declare type GetUsageRequestJson = {
   /**
-   * Which nodes.
+   * The nodes whose usage is requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -2886,7 +2895,7 @@ export declare type GetUsageRequestJson = {
 export declare const GetUsageRequestSchema: GenMessage<GetUsageRequest, {jsonType: GetUsageRequestJson}>;
 
 /**
- * GetUsageResponse has the use of nodes.
+ * GetUsageResponse has the resource usage of nodes.
  *
  * @generated from message mobula.v1.GetUsageResponse
  */
@@ -2907,7 +2916,7 @@ export declare type GetUsageResponse = Message<"mobula.v1.GetUsageResponse"> & {
 };
 
 /**
- * GetUsageResponse has the use of nodes.
+ * GetUsageResponse has the resource usage of nodes.
  *
  * @generated from message mobula.v1.GetUsageResponse
  */
@@ -2934,8 +2943,8 @@ export declare type GetUsageResponseJson = {
 export declare const GetUsageResponseSchema: GenMessage<GetUsageResponse, {jsonType: GetUsageResponseJson}>;
 
 /**
- * NodeUsage is the use of one node over time. All series have the length of unix_s, and their last element is the newest.
- * Measured values are 0 where the system does not tell them.
+ * NodeUsage is the resource usage of one node over time. All series have the length of unix_s, and their last element
+ * is the newest. Measured values are 0 where the system does not report them.
  *
  * @generated from message mobula.v1.NodeUsage
  */
@@ -3046,7 +3055,8 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
   cpusOffered?: number | undefined;
 
   /**
-   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then say nothing.
+   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then have no
+   * meaning.
    *
    * @generated from field: double gpu_memory_capacity_bytes = 16;
    */
@@ -3060,7 +3070,7 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
   gpusUsed: number[];
 
   /**
-   * The memory in use on its GPUs, likewise.
+   * The memory in use on its GPUs. It is measured every five seconds. Older nodes leave it empty.
    *
    * @generated from field: repeated double gpu_memory_bytes = 18;
    */
@@ -3068,8 +3078,8 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
 };
 
 /**
- * NodeUsage is the use of one node over time. All series have the length of unix_s, and their last element is the newest.
- * Measured values are 0 where the system does not tell them.
+ * NodeUsage is the resource usage of one node over time. All series have the length of unix_s, and their last element
+ * is the newest. Measured values are 0 where the system does not report them.
  *
  * @generated from message mobula.v1.NodeUsage
  */
@@ -3180,7 +3190,8 @@ export declare type NodeUsageJson = {
   cpusOffered?: number | "NaN" | "Infinity" | "-Infinity";
 
   /**
-   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then say nothing.
+   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then have no
+   * meaning.
    *
    * @generated from field: double gpu_memory_capacity_bytes = 16;
    */
@@ -3194,7 +3205,7 @@ export declare type NodeUsageJson = {
   gpusUsed?: (number | "NaN" | "Infinity" | "-Infinity")[];
 
   /**
-   * The memory in use on its GPUs, likewise.
+   * The memory in use on its GPUs. It is measured every five seconds. Older nodes leave it empty.
    *
    * @generated from field: repeated double gpu_memory_bytes = 18;
    */
@@ -3208,7 +3219,7 @@ export declare type NodeUsageJson = {
 export declare const NodeUsageSchema: GenMessage<NodeUsage, {jsonType: NodeUsageJson}>;
 
 /**
- * WorkerUsage is the present use of one worker process.
+ * WorkerUsage is the current resource usage of one worker process.
  *
  * @generated from message mobula.v1.WorkerUsage
  */
@@ -3221,7 +3232,7 @@ export declare type WorkerUsage = Message<"mobula.v1.WorkerUsage"> & {
   workerId: Uint8Array;
 
   /**
-   * Its process.
+   * Its process id.
    *
    * @generated from field: int32 pid = 2;
    */
@@ -3243,7 +3254,7 @@ export declare type WorkerUsage = Message<"mobula.v1.WorkerUsage"> & {
 };
 
 /**
- * WorkerUsage is the present use of one worker process.
+ * WorkerUsage is the current resource usage of one worker process.
  *
  * @generated from message mobula.v1.WorkerUsage
  */
@@ -3256,7 +3267,7 @@ export declare type WorkerUsageJson = {
   workerId?: string;
 
   /**
-   * Its process.
+   * Its process id.
    *
    * @generated from field: int32 pid = 2;
    */
@@ -3284,8 +3295,9 @@ export declare type WorkerUsageJson = {
 export declare const WorkerUsageSchema: GenMessage<WorkerUsage, {jsonType: WorkerUsageJson}>;
 
 /**
- * ActivityService sums up the work of a node or of its cluster. No call changes anything, and no call costs more when more tasks have
- * finished. With SCOPE_CLUSTER, a node that does not answer or that is too old for this service is named in the answer's coverage.
+ * ActivityService summarizes the work of a node or of its cluster. No call changes anything, and no call costs more
+ * when more tasks have finished. With SCOPE_CLUSTER, a node that does not answer or that is too old for this service is
+ * named in the answer's coverage.
  *
  * Each node keeps its records in memory: those of its running jobs, and those of the last 100 jobs that have finished. The records of a node
  * are lost when the node stops. Calls fail with the same codes as those of NodeService.
@@ -3314,7 +3326,7 @@ export declare const ActivityService: GenService<{
     output: typeof GetWaitingResponseSchema;
   },
   /**
-   * GetTaskStream returns when tasks ran in which lane of which worker.
+   * GetTaskStream returns the times at which tasks ran, for each lane of each worker.
    *
    * @generated from rpc mobula.v1.ActivityService.GetTaskStream
    */
@@ -3324,7 +3336,7 @@ export declare const ActivityService: GenService<{
     output: typeof GetTaskStreamResponseSchema;
   },
   /**
-   * GetTask describes one task. It is NOT_FOUND when no node in the scope remembers the task.
+   * GetTask describes one task. It fails with NOT_FOUND if no node in the scope remembers the task.
    *
    * @generated from rpc mobula.v1.ActivityService.GetTask
    */
@@ -3334,7 +3346,7 @@ export declare const ActivityService: GenService<{
     output: typeof GetTaskResponseSchema;
   },
   /**
-   * GetUsage returns the use of each node over time, and the present use of its workers.
+   * GetUsage returns the resource usage of each node over time, and the current usage of its workers.
    *
    * @generated from rpc mobula.v1.ActivityService.GetUsage
    */
@@ -3344,7 +3356,8 @@ export declare const ActivityService: GenService<{
     output: typeof GetUsageResponseSchema;
   },
   /**
-   * GetWaitGraph says which tasks some tasks of this node wait for. Nodes call it to detect deadlocks that span several nodes.
+   * GetWaitGraph returns the tasks for which the given tasks of this node wait. Nodes call it to detect deadlocks that
+   * span several nodes.
    *
    * @generated from rpc mobula.v1.ActivityService.GetWaitGraph
    */

@@ -77,7 +77,7 @@ export declare type Cause = Message<"mobula.v1.Cause"> & {
   kind: CauseKind;
 
   /**
-   * One sentence for a person; at most 4 KiB.
+   * One human-readable sentence; at most 4 KiB.
    *
    * @generated from field: string message = 2;
    */
@@ -112,7 +112,7 @@ export declare type CauseJson = {
   kind?: CauseKindJson;
 
   /**
-   * One sentence for a person; at most 4 KiB.
+   * One human-readable sentence; at most 4 KiB.
    *
    * @generated from field: string message = 2;
    */
@@ -167,7 +167,7 @@ export declare type Quantity = Message<"mobula.v1.Quantity"> & {
   fractions: bigint[];
 
   /**
-   * In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+   * In a heartbeat: the amount of the resource that the running tasks of each job hold, for at most 16 jobs.
    *
    * @generated from field: repeated mobula.v1.TaskUsage tasks = 4;
    */
@@ -202,7 +202,7 @@ export declare type QuantityJson = {
   fractions?: string[];
 
   /**
-   * In a heartbeat: what the running tasks of each job hold of the resource, for at most 16 jobs.
+   * In a heartbeat: the amount of the resource that the running tasks of each job hold, for at most 16 jobs.
    *
    * @generated from field: repeated mobula.v1.TaskUsage tasks = 4;
    */
@@ -346,42 +346,42 @@ export declare type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   status: NodeStatus;
 
   /**
-   * Address by which others reach it; at most 256 bytes.
+   * Address at which others reach it; at most 256 bytes.
    *
    * @generated from field: string address = 3;
    */
   address: string;
 
   /**
-   * Name of its machine, for people; at most 256 bytes.
+   * Name of its machine, for display; at most 256 bytes.
    *
    * @generated from field: string hostname = 4;
    */
   hostname: string;
 
   /**
-   * Build of its binary, for people; at most 256 bytes.
+   * Build of its binary, for display; at most 256 bytes.
    *
    * @generated from field: string build = 5;
    */
   build: string;
 
   /**
-   * Its node manager's process.
+   * Its node manager's process id.
    *
    * @generated from field: int32 pid = 6;
    */
   pid: number;
 
   /**
-   * What it has, by name, each name once; at most 64.
+   * Its total resources, sorted by name; at most 64. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.Quantity resources = 7;
    */
   resources: Quantity[];
 
   /**
-   * Its labels, by name, each name once; at most 64 of 256 bytes.
+   * Its labels, sorted by name; at most 64, each of at most 256 bytes. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.NodeLabel labels = 8;
    */
@@ -395,14 +395,14 @@ export declare type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   registeredUnixNs: bigint;
 
   /**
-   * When it died; 0 while it lives.
+   * When it died; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 10;
    */
   endedUnixNs: bigint;
 
   /**
-   * The revision at which it died; 0 while it lives.
+   * The revision at which it died; 0 while it is alive.
    *
    * @generated from field: uint64 ended_revision = 11;
    */
@@ -416,7 +416,7 @@ export declare type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   cause?: Cause | undefined;
 
   /**
-   * Why it is drained, for people.
+   * Why it is drained, for display.
    *
    * @generated from field: string drain_reason = 13;
    */
@@ -444,42 +444,42 @@ export declare type NodeRecordJson = {
   status?: NodeStatusJson;
 
   /**
-   * Address by which others reach it; at most 256 bytes.
+   * Address at which others reach it; at most 256 bytes.
    *
    * @generated from field: string address = 3;
    */
   address?: string;
 
   /**
-   * Name of its machine, for people; at most 256 bytes.
+   * Name of its machine, for display; at most 256 bytes.
    *
    * @generated from field: string hostname = 4;
    */
   hostname?: string;
 
   /**
-   * Build of its binary, for people; at most 256 bytes.
+   * Build of its binary, for display; at most 256 bytes.
    *
    * @generated from field: string build = 5;
    */
   build?: string;
 
   /**
-   * Its node manager's process.
+   * Its node manager's process id.
    *
    * @generated from field: int32 pid = 6;
    */
   pid?: number;
 
   /**
-   * What it has, by name, each name once; at most 64.
+   * Its total resources, sorted by name; at most 64. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.Quantity resources = 7;
    */
   resources?: QuantityJson[];
 
   /**
-   * Its labels, by name, each name once; at most 64 of 256 bytes.
+   * Its labels, sorted by name; at most 64, each of at most 256 bytes. Each name occurs once.
    *
    * @generated from field: repeated mobula.v1.NodeLabel labels = 8;
    */
@@ -493,14 +493,14 @@ export declare type NodeRecordJson = {
   registeredUnixNs?: string;
 
   /**
-   * When it died; 0 while it lives.
+   * When it died; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 10;
    */
   endedUnixNs?: string;
 
   /**
-   * The revision at which it died; 0 while it lives.
+   * The revision at which it died; 0 while it is alive.
    *
    * @generated from field: uint64 ended_revision = 11;
    */
@@ -514,7 +514,7 @@ export declare type NodeRecordJson = {
   cause?: CauseJson;
 
   /**
-   * Why it is drained, for people.
+   * Why it is drained, for display.
    *
    * @generated from field: string drain_reason = 13;
    */
@@ -555,7 +555,7 @@ export declare type JobRecord = Message<"mobula.v1.JobRecord"> & {
   namespace: string;
 
   /**
-   * Name of the program, for people; at most 256 bytes.
+   * Name of the program, for display; at most 256 bytes.
    *
    * @generated from field: string program = 4;
    */
@@ -569,7 +569,7 @@ export declare type JobRecord = Message<"mobula.v1.JobRecord"> & {
   language: Language;
 
   /**
-   * The driver's process.
+   * The driver's process id.
    *
    * @generated from field: int32 pid = 6;
    */
@@ -639,7 +639,7 @@ export declare type JobRecordJson = {
   namespace?: string;
 
   /**
-   * Name of the program, for people; at most 256 bytes.
+   * Name of the program, for display; at most 256 bytes.
    *
    * @generated from field: string program = 4;
    */
@@ -653,7 +653,7 @@ export declare type JobRecordJson = {
   language?: LanguageJson;
 
   /**
-   * The driver's process.
+   * The driver's process id.
    *
    * @generated from field: int32 pid = 6;
    */
@@ -792,14 +792,14 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   workerId: Uint8Array;
 
   /**
-   * That process's number on its node.
+   * The process id of that worker on its node.
    *
    * @generated from field: int32 pid = 13;
    */
   pid: number;
 
   /**
-   * The spec from which it is restarted; opaque here; at most 64 KiB.
+   * The spec from which it is restarted; at most 64 KiB. The control plane does not read it.
    *
    * @generated from field: bytes spec = 14;
    */
@@ -813,14 +813,14 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   createdUnixNs: bigint;
 
   /**
-   * When it died; 0 while it lives.
+   * When it died; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 16;
    */
   endedUnixNs: bigint;
 
   /**
-   * The revision at which it died; 0 while it lives.
+   * The revision at which it died; 0 while it is alive.
    *
    * @generated from field: uint64 ended_revision = 17;
    */
@@ -940,14 +940,14 @@ export declare type ActorRecordJson = {
   workerId?: string;
 
   /**
-   * That process's number on its node.
+   * The process id of that worker on its node.
    *
    * @generated from field: int32 pid = 13;
    */
   pid?: number;
 
   /**
-   * The spec from which it is restarted; opaque here; at most 64 KiB.
+   * The spec from which it is restarted; at most 64 KiB. The control plane does not read it.
    *
    * @generated from field: bytes spec = 14;
    */
@@ -961,14 +961,14 @@ export declare type ActorRecordJson = {
   createdUnixNs?: string;
 
   /**
-   * When it died; 0 while it lives.
+   * When it died; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 16;
    */
   endedUnixNs?: string;
 
   /**
-   * The revision at which it died; 0 while it lives.
+   * The revision at which it died; 0 while it is alive.
    *
    * @generated from field: uint64 ended_revision = 17;
    */
@@ -1100,7 +1100,7 @@ export enum CauseKind {
   EXITED = 1,
 
   /**
-   * The program said that it failed.
+   * The program reported a failure.
    *
    * @generated from enum value: CAUSE_KIND_FAILED = 2;
    */
@@ -1189,14 +1189,14 @@ export enum NodeStatus {
   UNSPECIFIED = 0,
 
   /**
-   * It takes work.
+   * It accepts work.
    *
    * @generated from enum value: NODE_STATUS_ALIVE = 1;
    */
   ALIVE = 1,
 
   /**
-   * It takes no new work.
+   * It accepts no new work.
    *
    * @generated from enum value: NODE_STATUS_DRAINING = 2;
    */
@@ -1358,7 +1358,7 @@ export enum ServerStatus {
   VOTING = 2,
 
   /**
-   * It is being taken out of the shards.
+   * It is being removed from the shards.
    *
    * @generated from enum value: SERVER_STATUS_LEAVING = 3;
    */

@@ -21,7 +21,7 @@ export declare const file_mobula_v1_inspect: GenFile;
  */
 export declare type SearchLogsRequest = Message<"mobula.v1.SearchLogsRequest"> & {
   /**
-   * Only lines that contain this text, in any case; at most 256 bytes.
+   * Only lines that contain this text, ignoring case; at most 256 bytes.
    *
    * @generated from field: string text = 1;
    */
@@ -70,35 +70,35 @@ export declare type SearchLogsRequest = Message<"mobula.v1.SearchLogsRequest"> &
   nodeId: Uint8Array;
 
   /**
-   * Only lines of this stream; not set is both.
+   * Only lines of this stream. If it is not set, both streams are searched.
    *
    * @generated from field: mobula.v1.LogStream stream = 8;
    */
   stream: LogStream;
 
   /**
-   * The most lines to return; 0 is 1,000, and the largest is 10,000. An answer also has at most about 1 MiB.
+   * The maximum number of lines, up to 10,000; 0 means 1,000. An answer also has at most about 1 MiB.
    *
    * @generated from field: uint32 limit = 9;
    */
   limit: number;
 
   /**
-   * Whether the newest lines are wanted instead of the oldest.
+   * Whether to return the newest lines instead of the oldest.
    *
    * @generated from field: bool tail = 10;
    */
   tail: boolean;
 
   /**
-   * Only lines after those of the answer that had this cursor.
+   * The cursor of an earlier answer. Only the lines after that answer are returned.
    *
    * @generated from field: bytes cursor = 11;
    */
   cursor: Uint8Array;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 12;
    */
@@ -113,7 +113,7 @@ export declare type SearchLogsRequest = Message<"mobula.v1.SearchLogsRequest"> &
  */
 export declare type SearchLogsRequestJson = {
   /**
-   * Only lines that contain this text, in any case; at most 256 bytes.
+   * Only lines that contain this text, ignoring case; at most 256 bytes.
    *
    * @generated from field: string text = 1;
    */
@@ -162,35 +162,35 @@ export declare type SearchLogsRequestJson = {
   nodeId?: string;
 
   /**
-   * Only lines of this stream; not set is both.
+   * Only lines of this stream. If it is not set, both streams are searched.
    *
    * @generated from field: mobula.v1.LogStream stream = 8;
    */
   stream?: LogStreamJson;
 
   /**
-   * The most lines to return; 0 is 1,000, and the largest is 10,000. An answer also has at most about 1 MiB.
+   * The maximum number of lines, up to 10,000; 0 means 1,000. An answer also has at most about 1 MiB.
    *
    * @generated from field: uint32 limit = 9;
    */
   limit?: number;
 
   /**
-   * Whether the newest lines are wanted instead of the oldest.
+   * Whether to return the newest lines instead of the oldest.
    *
    * @generated from field: bool tail = 10;
    */
   tail?: boolean;
 
   /**
-   * Only lines after those of the answer that had this cursor.
+   * The cursor of an earlier answer. Only the lines after that answer are returned.
    *
    * @generated from field: bytes cursor = 11;
    */
   cursor?: string;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 12;
    */
@@ -252,7 +252,7 @@ export declare type LogLine = Message<"mobula.v1.LogLine"> & {
   workerId: Uint8Array;
 
   /**
-   * The worker's process.
+   * The worker's process id.
    *
    * @generated from field: int32 pid = 7;
    */
@@ -322,7 +322,7 @@ export declare type LogLineJson = {
   workerId?: string;
 
   /**
-   * The worker's process.
+   * The worker's process id.
    *
    * @generated from field: int32 pid = 7;
    */
@@ -439,14 +439,14 @@ export declare type SummarizeMemoryRequest = Message<"mobula.v1.SummarizeMemoryR
   jobId: Uint8Array;
 
   /**
-   * The most groups in each list; 0 is 1,000, and the largest is 10,000.
+   * The maximum number of groups in each list, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 2;
    */
   limit: number;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 3;
    */
@@ -467,14 +467,14 @@ export declare type SummarizeMemoryRequestJson = {
   jobId?: string;
 
   /**
-   * The most groups in each list; 0 is 1,000, and the largest is 10,000.
+   * The maximum number of groups in each list, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 2;
    */
   limit?: number;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 3;
    */
@@ -488,7 +488,8 @@ export declare type SummarizeMemoryRequestJson = {
 export declare const SummarizeMemoryRequestSchema: GenMessage<SummarizeMemoryRequest, {jsonType: SummarizeMemoryRequestJson}>;
 
 /**
- * MemoryGroup is the sum of some objects that have a value. Each object counts once, however many nodes have a copy.
+ * MemoryGroup has the totals for a group of objects that have a value. Each object counts once, however many nodes have
+ * a copy.
  *
  * @generated from message mobula.v1.MemoryGroup
  */
@@ -501,7 +502,7 @@ export declare type MemoryGroup = Message<"mobula.v1.MemoryGroup"> & {
   jobId: Uint8Array;
 
   /**
-   * By call site: where the objects were submitted or put, "file:line"; empty if the client does not say.
+   * By call site: where the objects were submitted or put, "file:line"; empty if the client does not report it.
    *
    * @generated from field: string call_site = 2;
    */
@@ -565,15 +566,15 @@ export declare type MemoryGroup = Message<"mobula.v1.MemoryGroup"> & {
   storedBytes: bigint;
 
   /**
-   * The part of stored_bytes that is spilled to disk; 0 by holder. If a function has several call sites, what other nodes have spilled of its
-   * results counts for the largest ones.
+   * The part of stored_bytes that is spilled to disk. It is 0 in the groups by holder. If a function has several call
+   * sites, its results that other nodes have spilled are attributed to the largest call sites.
    *
    * @generated from field: uint64 disk_bytes = 11;
    */
   diskBytes: bigint;
 
   /**
-   * The part of stored_bytes that readers have mapped, likewise.
+   * The part of stored_bytes that readers have mapped. It is attributed in the same way as disk_bytes.
    *
    * @generated from field: uint64 pinned_bytes = 12;
    */
@@ -581,7 +582,8 @@ export declare type MemoryGroup = Message<"mobula.v1.MemoryGroup"> & {
 };
 
 /**
- * MemoryGroup is the sum of some objects that have a value. Each object counts once, however many nodes have a copy.
+ * MemoryGroup has the totals for a group of objects that have a value. Each object counts once, however many nodes have
+ * a copy.
  *
  * @generated from message mobula.v1.MemoryGroup
  */
@@ -594,7 +596,7 @@ export declare type MemoryGroupJson = {
   jobId?: string;
 
   /**
-   * By call site: where the objects were submitted or put, "file:line"; empty if the client does not say.
+   * By call site: where the objects were submitted or put, "file:line"; empty if the client does not report it.
    *
    * @generated from field: string call_site = 2;
    */
@@ -658,15 +660,15 @@ export declare type MemoryGroupJson = {
   storedBytes?: string;
 
   /**
-   * The part of stored_bytes that is spilled to disk; 0 by holder. If a function has several call sites, what other nodes have spilled of its
-   * results counts for the largest ones.
+   * The part of stored_bytes that is spilled to disk. It is 0 in the groups by holder. If a function has several call
+   * sites, its results that other nodes have spilled are attributed to the largest call sites.
    *
    * @generated from field: uint64 disk_bytes = 11;
    */
   diskBytes?: string;
 
   /**
-   * The part of stored_bytes that readers have mapped, likewise.
+   * The part of stored_bytes that readers have mapped. It is attributed in the same way as disk_bytes.
    *
    * @generated from field: uint64 pinned_bytes = 12;
    */
@@ -825,7 +827,7 @@ export declare type SampleStacksRequest = Message<"mobula.v1.SampleStacksRequest
   durationMs: number;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 8;
    */
@@ -888,7 +890,7 @@ export declare type SampleStacksRequestJson = {
   durationMs?: number;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 8;
    */
@@ -1012,7 +1014,7 @@ export declare type SampledWorker = Message<"mobula.v1.SampledWorker"> & {
   nodeId: Uint8Array;
 
   /**
-   * Its process.
+   * Its process id.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -1026,14 +1028,14 @@ export declare type SampledWorker = Message<"mobula.v1.SampledWorker"> & {
   stacks: Stack[];
 
   /**
-   * Why it gave no stacks, or stopped giving them, as a sentence.
+   * Why the worker returned no stacks, or stopped returning them, as a sentence.
    *
    * @generated from field: string error = 5;
    */
   error: string;
 
   /**
-   * How many samples it gave.
+   * The number of samples that the worker returned.
    *
    * @generated from field: uint32 samples = 6;
    */
@@ -1061,7 +1063,7 @@ export declare type SampledWorkerJson = {
   nodeId?: string;
 
   /**
-   * Its process.
+   * Its process id.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -1075,14 +1077,14 @@ export declare type SampledWorkerJson = {
   stacks?: StackJson[];
 
   /**
-   * Why it gave no stacks, or stopped giving them, as a sentence.
+   * Why the worker returned no stacks, or stopped returning them, as a sentence.
    *
    * @generated from field: string error = 5;
    */
   error?: string;
 
   /**
-   * How many samples it gave.
+   * The number of samples that the worker returned.
    *
    * @generated from field: uint32 samples = 6;
    */
@@ -1178,14 +1180,14 @@ export declare const SampleStacksResponseSchema: GenMessage<SampleStacksResponse
  */
 export declare type ListLibrariesRequest = Message<"mobula.v1.ListLibrariesRequest"> & {
   /**
-   * Only those of this job, 16 bytes.
+   * Only documents of this job, 16 bytes.
    *
    * @generated from field: bytes job_id = 1;
    */
   jobId: Uint8Array;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 2;
    */
@@ -1199,14 +1201,14 @@ export declare type ListLibrariesRequest = Message<"mobula.v1.ListLibrariesReque
  */
 export declare type ListLibrariesRequestJson = {
   /**
-   * Only those of this job, 16 bytes.
+   * Only documents of this job, 16 bytes.
    *
    * @generated from field: bytes job_id = 1;
    */
   jobId?: string;
 
   /**
-   * Whether only the node that is asked answers.
+   * Whether the receiving node answers alone, without asking other nodes.
    *
    * @generated from field: bool local = 2;
    */
@@ -1241,7 +1243,7 @@ export declare type LibraryStatus = Message<"mobula.v1.LibraryStatus"> & {
   key: string;
 
   /**
-   * A JSON object of at most 32 KiB. docs/internals/protocol.md describes it.
+   * A JSON object of at most 32 KiB. docs/internals/protocol/workers.md describes it.
    *
    * @generated from field: string json = 3;
    */
@@ -1291,7 +1293,7 @@ export declare type LibraryStatusJson = {
   key?: string;
 
   /**
-   * A JSON object of at most 32 KiB. docs/internals/protocol.md describes it.
+   * A JSON object of at most 32 KiB. docs/internals/protocol/workers.md describes it.
    *
    * @generated from field: string json = 3;
    */
@@ -1380,7 +1382,7 @@ export declare const ListLibrariesResponseSchema: GenMessage<ListLibrariesRespon
  */
 export declare type StopRequest = Message<"mobula.v1.StopRequest"> & {
   /**
-   * The job to stop, 16 bytes. Its driver's session is closed with an error, and its detached actors stay.
+   * The job to stop, 16 bytes. Its driver's session is closed with an error, and its detached actors keep running.
    *
    * @generated from field: bytes job_id = 1;
    */
@@ -1415,14 +1417,15 @@ export declare type StopRequest = Message<"mobula.v1.StopRequest"> & {
   allowRestart: boolean;
 
   /**
-   * Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error includes it, after "was cancelled by".
+   * Who makes the request, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error
+   * includes it, after "was cancelled by".
    *
    * @generated from field: string requester = 6;
    */
   requester: string;
 
   /**
-   * Whether only the node that is asked acts.
+   * Whether the receiving node acts alone, without asking other nodes.
    *
    * @generated from field: bool local = 7;
    */
@@ -1436,7 +1439,7 @@ export declare type StopRequest = Message<"mobula.v1.StopRequest"> & {
  */
 export declare type StopRequestJson = {
   /**
-   * The job to stop, 16 bytes. Its driver's session is closed with an error, and its detached actors stay.
+   * The job to stop, 16 bytes. Its driver's session is closed with an error, and its detached actors keep running.
    *
    * @generated from field: bytes job_id = 1;
    */
@@ -1471,14 +1474,15 @@ export declare type StopRequestJson = {
   allowRestart?: boolean;
 
   /**
-   * Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error includes it, after "was cancelled by".
+   * Who makes the request, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error
+   * includes it, after "was cancelled by".
    *
    * @generated from field: string requester = 6;
    */
   requester?: string;
 
   /**
-   * Whether only the node that is asked acts.
+   * Whether the receiving node acts alone, without asking other nodes.
    *
    * @generated from field: bool local = 7;
    */
@@ -1526,9 +1530,9 @@ export declare type StopResponseJson = {
 export declare const StopResponseSchema: GenMessage<StopResponse, {jsonType: StopResponseJson}>;
 
 /**
- * InspectService looks inside the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends the request to
- * the other nodes with `local` set, and names those that did not answer in the Coverage. Filters that are set must all match. Every call
- * may fail as the calls of NodeService do.
+ * InspectService inspects the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends
+ * the request to the other nodes with `local` set, and names those that did not answer in the Coverage. Filters that
+ * are set must all match. Every call may fail as the calls of NodeService do.
  *
  * @generated from service mobula.v1.InspectService
  */
@@ -1554,8 +1558,8 @@ export declare const InspectService: GenService<{
     output: typeof SummarizeMemoryResponseSchema;
   },
   /**
-   * SampleStacks returns the current stacks of workers, or a wall-clock profile. It is NOT_FOUND if the request names a worker, a task or
-   * an actor that no node runs.
+   * SampleStacks returns the current stacks of workers, or a wall-clock profile. It fails with NOT_FOUND if the request
+   * names a worker, a task or an actor that no node runs.
    *
    * @generated from rpc mobula.v1.InspectService.SampleStacks
    */
@@ -1575,8 +1579,9 @@ export declare const InspectService: GenService<{
     output: typeof ListLibrariesResponseSchema;
   },
   /**
-   * Stop stops a job, cancels a task or kills an actor. It is the only call of this service that changes anything. It is NOT_FOUND if no
-   * node has such unfinished work, which is also the answer to a repetition, and UNAVAILABLE if a node that may have it did not answer.
+   * Stop stops a job, cancels a task or kills an actor. It is the only call of this service that changes anything. It
+   * fails with NOT_FOUND if no node has such unfinished work, so a repeated call also fails in that way. It fails with
+   * UNAVAILABLE if a node that may have the work did not answer.
    *
    * @generated from rpc mobula.v1.InspectService.Stop
    */

@@ -2,9 +2,9 @@
 // @generated from file mobula/v1/session.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol.md states frames,
-// states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
-// (fields of type bytes), so that the node forwards them without encoding them again.
+// The session protocol: how a driver or a worker in any language talks to its node manager. docs/internals/protocol/
+// specifies the frames, states, credits and acknowledgements, and this file is their schema. Values are sent inside
+// frames as encoded Value messages (fields of type bytes), so that the node forwards them without encoding them again.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
@@ -21,7 +21,7 @@ export declare const file_mobula_v1_session: GenFile;
  */
 export declare type Bundle = Message<"mobula.v1.Bundle"> & {
   /**
-   * Resources, name to units; "CPU", "GPU" and "memory" beside custom ones.
+   * The resources, as units by resource name. The names are "CPU", "GPU", "memory" and those of custom resources.
    *
    * @generated from field: map<string, int64> resources = 1;
    */
@@ -35,7 +35,8 @@ export declare type Bundle = Message<"mobula.v1.Bundle"> & {
   labelSelector: { [key: string]: string };
 
   /**
-   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, as units by resource
+   * name. They only appear in listings.
    *
    * @generated from field: map<string, int64> node_resources = 3;
    */
@@ -49,7 +50,7 @@ export declare type Bundle = Message<"mobula.v1.Bundle"> & {
  */
 export declare type BundleJson = {
   /**
-   * Resources, name to units; "CPU", "GPU" and "memory" beside custom ones.
+   * The resources, as units by resource name. The names are "CPU", "GPU", "memory" and those of custom resources.
    *
    * @generated from field: map<string, int64> resources = 1;
    */
@@ -63,7 +64,8 @@ export declare type BundleJson = {
   labelSelector?: { [key: string]: string };
 
   /**
-   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, name to units. They only appear in listings.
+   * The resources such as "node:10.0.0.1" that the client has translated into label_selector, as units by resource
+   * name. They only appear in listings.
    *
    * @generated from field: map<string, int64> node_resources = 3;
    */
@@ -77,7 +79,7 @@ export declare type BundleJson = {
 export declare const BundleSchema: GenMessage<Bundle, {jsonType: BundleJson}>;
 
 /**
- * PlacementGroupInfo is what is known of a group.
+ * PlacementGroupInfo describes a placement group.
  *
  * @generated from message mobula.v1.PlacementGroupInfo
  */
@@ -125,7 +127,7 @@ export declare type PlacementGroupInfo = Message<"mobula.v1.PlacementGroupInfo">
   bundleNodes: Uint8Array[];
 
   /**
-   * Why it waits, for people.
+   * Why it waits, for display.
    *
    * @generated from field: string reason = 7;
    */
@@ -133,7 +135,7 @@ export declare type PlacementGroupInfo = Message<"mobula.v1.PlacementGroupInfo">
 };
 
 /**
- * PlacementGroupInfo is what is known of a group.
+ * PlacementGroupInfo describes a placement group.
  *
  * @generated from message mobula.v1.PlacementGroupInfo
  */
@@ -181,7 +183,7 @@ export declare type PlacementGroupInfoJson = {
   bundleNodes?: string[];
 
   /**
-   * Why it waits, for people.
+   * Why it waits, for display.
    *
    * @generated from field: string reason = 7;
    */

@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/state.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
+// The state of a node, for the command line, the dashboard and tests. Nothing here is on the path of a task.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
@@ -71,14 +71,14 @@ export declare const CoverageSchema: GenMessage<Coverage, {jsonType: CoverageJso
  */
 export declare type MissingNode = Message<"mobula.v1.MissingNode"> & {
   /**
-   * The node, 16 bytes; empty when it is not known which others there are.
+   * The node, 16 bytes; empty if the list of the other nodes is not available.
    *
    * @generated from field: bytes node_id = 1;
    */
   nodeId: Uint8Array;
 
   /**
-   * Why, in words.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 2;
    */
@@ -92,14 +92,14 @@ export declare type MissingNode = Message<"mobula.v1.MissingNode"> & {
  */
 export declare type MissingNodeJson = {
   /**
-   * The node, 16 bytes; empty when it is not known which others there are.
+   * The node, 16 bytes; empty if the list of the other nodes is not available.
    *
    * @generated from field: bytes node_id = 1;
    */
   nodeId?: string;
 
   /**
-   * Why, in words.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 2;
    */
@@ -126,7 +126,7 @@ export declare type ResourceUse = Message<"mobula.v1.ResourceUse"> & {
   name: string;
 
   /**
-   * What the node has, units as in Options; memory in bytes.
+   * The node's total amount, in the units of Options. Memory is in bytes.
    *
    * @generated from field: int64 total = 2;
    */
@@ -154,7 +154,7 @@ export declare type ResourceUseJson = {
   name?: string;
 
   /**
-   * What the node has, units as in Options; memory in bytes.
+   * The node's total amount, in the units of Options. Memory is in bytes.
    *
    * @generated from field: int64 total = 2;
    */
@@ -175,7 +175,7 @@ export declare type ResourceUseJson = {
 export declare const ResourceUseSchema: GenMessage<ResourceUse, {jsonType: ResourceUseJson}>;
 
 /**
- * StoreUse is the object store of a node; all sizes are in bytes.
+ * StoreUse describes the object store of a node; all sizes are in bytes.
  *
  * @generated from message mobula.v1.StoreUse
  */
@@ -223,7 +223,7 @@ export declare type StoreUse = Message<"mobula.v1.StoreUse"> & {
   objects: number;
 
   /**
-   * Writers that wait for room.
+   * The number of writers that wait for space.
    *
    * @generated from field: uint32 waiting = 7;
    */
@@ -266,7 +266,7 @@ export declare type StoreUse = Message<"mobula.v1.StoreUse"> & {
 };
 
 /**
- * StoreUse is the object store of a node; all sizes are in bytes.
+ * StoreUse describes the object store of a node; all sizes are in bytes.
  *
  * @generated from message mobula.v1.StoreUse
  */
@@ -314,7 +314,7 @@ export declare type StoreUseJson = {
   objects?: number;
 
   /**
-   * Writers that wait for room.
+   * The number of writers that wait for space.
    *
    * @generated from field: uint32 waiting = 7;
    */
@@ -369,7 +369,7 @@ export declare const StoreUseSchema: GenMessage<StoreUse, {jsonType: StoreUseJso
  */
 export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   /**
-   * What the control plane knows of it.
+   * Its record in the control plane.
    *
    * @generated from field: mobula.v1.NodeRecord record = 1;
    */
@@ -383,7 +383,8 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   resources: ResourceUse[];
 
   /**
-   * Its object store; set for the node that answers and, with SCOPE_CLUSTER, for all that did.
+   * Its object store. It is set for the answering node. With SCOPE_CLUSTER, it is also set for every other node that
+   * answered.
    *
    * @generated from field: mobula.v1.StoreUse store = 3;
    */
@@ -404,7 +405,8 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   heardNs: bigint;
 
   /**
-   * How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
+   * For SCOPE_CLUSTER: how far its clock is ahead of the answering node's clock, in nanoseconds. It is 0 if the offset
+   * is at most half a round trip, which is too small to measure.
    *
    * @generated from field: int64 clock_ahead_ns = 6;
    */
@@ -461,7 +463,7 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
  */
 export declare type NodeInfoJson = {
   /**
-   * What the control plane knows of it.
+   * Its record in the control plane.
    *
    * @generated from field: mobula.v1.NodeRecord record = 1;
    */
@@ -475,7 +477,8 @@ export declare type NodeInfoJson = {
   resources?: ResourceUseJson[];
 
   /**
-   * Its object store; set for the node that answers and, with SCOPE_CLUSTER, for all that did.
+   * Its object store. It is set for the answering node. With SCOPE_CLUSTER, it is also set for every other node that
+   * answered.
    *
    * @generated from field: mobula.v1.StoreUse store = 3;
    */
@@ -496,7 +499,8 @@ export declare type NodeInfoJson = {
   heardNs?: string;
 
   /**
-   * How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
+   * For SCOPE_CLUSTER: how far its clock is ahead of the answering node's clock, in nanoseconds. It is 0 if the offset
+   * is at most half a round trip, which is too small to measure.
    *
    * @generated from field: int64 clock_ahead_ns = 6;
    */
@@ -830,14 +834,15 @@ export declare type GetStatusResponse = Message<"mobula.v1.GetStatusResponse"> &
   objects: bigint;
 
   /**
-   * Memory that the node's own process occupies, workers and shared memory not counted; 0 where the system does not say.
+   * The resident memory of the node's own process, without workers and shared memory; 0 if the system does not report
+   * it.
    *
    * @generated from field: uint64 resident_bytes = 8;
    */
   residentBytes: bigint;
 
   /**
-   * Where the control plane keeps its data; empty when it keeps them in memory.
+   * The control plane's data directory; empty if the data is kept in memory.
    *
    * @generated from field: string control_dir = 9;
    */
@@ -907,14 +912,15 @@ export declare type GetStatusResponseJson = {
   objects?: string;
 
   /**
-   * Memory that the node's own process occupies, workers and shared memory not counted; 0 where the system does not say.
+   * The resident memory of the node's own process, without workers and shared memory; 0 if the system does not report
+   * it.
    *
    * @generated from field: uint64 resident_bytes = 8;
    */
   residentBytes?: string;
 
   /**
-   * Where the control plane keeps its data; empty when it keeps them in memory.
+   * The control plane's data directory; empty if the data is kept in memory.
    *
    * @generated from field: string control_dir = 9;
    */
@@ -1046,14 +1052,14 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   actorId: Uint8Array;
 
   /**
-   * The worker that has it, 16 bytes; empty when none has.
+   * The worker to which it is assigned, 16 bytes; empty if there is none.
    *
    * @generated from field: bytes worker_id = 8;
    */
   workerId: Uint8Array;
 
   /**
-   * That worker's process.
+   * That worker's process id.
    *
    * @generated from field: int32 pid = 9;
    */
@@ -1074,7 +1080,7 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   missingArgs: number;
 
   /**
-   * Where it was submitted, "file:line"; empty when the client does not say.
+   * Where it was submitted, "file:line"; empty when the client does not report it.
    *
    * @generated from field: string call_site = 12;
    */
@@ -1109,7 +1115,7 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   begunUnixNs: bigint;
 
   /**
-   * When it ended, likewise.
+   * When it finished or failed, in nanoseconds since 1970; 0 when that is not known.
    *
    * @generated from field: int64 ended_unix_ns = 17;
    */
@@ -1131,14 +1137,14 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   errorKind: ErrorKind;
 
   /**
-   * Language that serves it.
+   * The language of the workers that run it.
    *
    * @generated from field: mobula.v1.Language language = 20;
    */
   language: Language;
 
   /**
-   * The resources that it asks for, name to units; memory in bytes.
+   * The resources that it asks for, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 21;
    */
@@ -1152,7 +1158,7 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   placementGroupId: Uint8Array;
 
   /**
-   * Its runtime environment, JSON; empty for that of its job.
+   * Its runtime environment, JSON; empty if it uses the job's environment.
    *
    * @generated from field: string runtime_env = 23;
    */
@@ -1166,7 +1172,7 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   argsReadyUnixNs: bigint;
 
   /**
-   * The node that has it, or had it last, 16 bytes; empty when none has.
+   * The node to which it is or was last assigned, 16 bytes; empty if there is none.
    *
    * @generated from field: bytes node_id = 25;
    */
@@ -1236,14 +1242,14 @@ export declare type TaskInfoJson = {
   actorId?: string;
 
   /**
-   * The worker that has it, 16 bytes; empty when none has.
+   * The worker to which it is assigned, 16 bytes; empty if there is none.
    *
    * @generated from field: bytes worker_id = 8;
    */
   workerId?: string;
 
   /**
-   * That worker's process.
+   * That worker's process id.
    *
    * @generated from field: int32 pid = 9;
    */
@@ -1264,7 +1270,7 @@ export declare type TaskInfoJson = {
   missingArgs?: number;
 
   /**
-   * Where it was submitted, "file:line"; empty when the client does not say.
+   * Where it was submitted, "file:line"; empty when the client does not report it.
    *
    * @generated from field: string call_site = 12;
    */
@@ -1299,7 +1305,7 @@ export declare type TaskInfoJson = {
   begunUnixNs?: string;
 
   /**
-   * When it ended, likewise.
+   * When it finished or failed, in nanoseconds since 1970; 0 when that is not known.
    *
    * @generated from field: int64 ended_unix_ns = 17;
    */
@@ -1321,14 +1327,14 @@ export declare type TaskInfoJson = {
   errorKind?: ErrorKindJson;
 
   /**
-   * Language that serves it.
+   * The language of the workers that run it.
    *
    * @generated from field: mobula.v1.Language language = 20;
    */
   language?: LanguageJson;
 
   /**
-   * The resources that it asks for, name to units; memory in bytes.
+   * The resources that it asks for, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 21;
    */
@@ -1342,7 +1348,7 @@ export declare type TaskInfoJson = {
   placementGroupId?: string;
 
   /**
-   * Its runtime environment, JSON; empty for that of its job.
+   * Its runtime environment, JSON; empty if it uses the job's environment.
    *
    * @generated from field: string runtime_env = 23;
    */
@@ -1356,7 +1362,7 @@ export declare type TaskInfoJson = {
   argsReadyUnixNs?: string;
 
   /**
-   * The node that has it, or had it last, 16 bytes; empty when none has.
+   * The node to which it is or was last assigned, 16 bytes; empty if there is none.
    *
    * @generated from field: bytes node_id = 25;
    */
@@ -1411,7 +1417,7 @@ export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   function: string;
 
   /**
-   * The task with this id, 16 bytes, and no other; empty for all.
+   * Only the task with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes task_id = 5;
    */
@@ -1425,14 +1431,15 @@ export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   pageToken: Uint8Array;
 
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
   scope: Scope;
 
   /**
-   * For SCOPE_SHARE: these tasks, 16 bytes each and at most 10,000, also those that the node runs for others.
+   * For SCOPE_SHARE: the tasks to list, 16 bytes each and at most 10,000. They are listed even if the node runs them
+   * for another node.
    *
    * @generated from field: repeated bytes task_ids = 8;
    */
@@ -1460,14 +1467,14 @@ export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   parentTaskId: Uint8Array;
 
   /**
-   * Only tasks that this node has, or had last, 16 bytes; empty for all.
+   * Only tasks that are or were last assigned to this node, 16 bytes; empty for all.
    *
    * @generated from field: bytes node_id = 12;
    */
   nodeId: Uint8Array;
 
   /**
-   * Only tasks that this worker has, or had last, 16 bytes; empty for all.
+   * Only tasks that are or were last assigned to this worker, 16 bytes; empty for all.
    *
    * @generated from field: bytes worker_id = 13;
    */
@@ -1523,7 +1530,7 @@ export declare type ListTasksRequestJson = {
   function?: string;
 
   /**
-   * The task with this id, 16 bytes, and no other; empty for all.
+   * Only the task with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes task_id = 5;
    */
@@ -1537,14 +1544,15 @@ export declare type ListTasksRequestJson = {
   pageToken?: string;
 
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
   scope?: ScopeJson;
 
   /**
-   * For SCOPE_SHARE: these tasks, 16 bytes each and at most 10,000, also those that the node runs for others.
+   * For SCOPE_SHARE: the tasks to list, 16 bytes each and at most 10,000. They are listed even if the node runs them
+   * for another node.
    *
    * @generated from field: repeated bytes task_ids = 8;
    */
@@ -1572,14 +1580,14 @@ export declare type ListTasksRequestJson = {
   parentTaskId?: string;
 
   /**
-   * Only tasks that this node has, or had last, 16 bytes; empty for all.
+   * Only tasks that are or were last assigned to this node, 16 bytes; empty for all.
    *
    * @generated from field: bytes node_id = 12;
    */
   nodeId?: string;
 
   /**
-   * Only tasks that this worker has, or had last, 16 bytes; empty for all.
+   * Only tasks that are or were last assigned to this worker, 16 bytes; empty for all.
    *
    * @generated from field: bytes worker_id = 13;
    */
@@ -1717,7 +1725,7 @@ export declare const ListTasksResponseSchema: GenMessage<ListTasksResponse, {jso
  */
 export declare type SummarizeTasksRequest = Message<"mobula.v1.SummarizeTasksRequest"> & {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -1738,7 +1746,7 @@ export declare type SummarizeTasksRequest = Message<"mobula.v1.SummarizeTasksReq
  */
 export declare type SummarizeTasksRequestJson = {
   /**
-   * Whose tasks.
+   * The nodes whose tasks are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 1;
    */
@@ -1786,7 +1794,7 @@ export declare type TaskSummary = Message<"mobula.v1.TaskSummary"> & {
   state: TaskState;
 
   /**
-   * How many.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 4;
    */
@@ -1821,7 +1829,7 @@ export declare type TaskSummaryJson = {
   state?: TaskStateJson;
 
   /**
-   * How many.
+   * The number of tasks.
    *
    * @generated from field: uint64 count = 4;
    */
@@ -1841,14 +1849,14 @@ export declare const TaskSummarySchema: GenMessage<TaskSummary, {jsonType: TaskS
  */
 export declare type SummarizeTasksResponse = Message<"mobula.v1.SummarizeTasksResponse"> & {
   /**
-   * By function, kind and state, in this order; at most 10,000 of them.
+   * The counts, sorted by function, kind and state; at most 10,000.
    *
    * @generated from field: repeated mobula.v1.TaskSummary rows = 1;
    */
   rows: TaskSummary[];
 
   /**
-   * How many tasks there are in all.
+   * The total number of tasks.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -1876,14 +1884,14 @@ export declare type SummarizeTasksResponse = Message<"mobula.v1.SummarizeTasksRe
  */
 export declare type SummarizeTasksResponseJson = {
   /**
-   * By function, kind and state, in this order; at most 10,000 of them.
+   * The counts, sorted by function, kind and state; at most 10,000.
    *
    * @generated from field: repeated mobula.v1.TaskSummary rows = 1;
    */
   rows?: TaskSummaryJson[];
 
   /**
-   * How many tasks there are in all.
+   * The total number of tasks.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -1952,7 +1960,7 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   labels: { [key: string]: string };
 
   /**
-   * The resources that it asks for, name to units; memory in bytes.
+   * The resources that it asks for, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 6;
    */
@@ -1966,7 +1974,7 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   placementGroupId: Uint8Array;
 
   /**
-   * Its runtime environment, JSON; empty for that of its job.
+   * Its runtime environment, JSON; empty if it uses the job's environment.
    *
    * @generated from field: string runtime_env = 8;
    */
@@ -2015,7 +2023,7 @@ export declare type ActorInfoJson = {
   labels?: { [key: string]: string };
 
   /**
-   * The resources that it asks for, name to units; memory in bytes.
+   * The resources that it asks for, as units by resource name. Memory is in bytes.
    *
    * @generated from field: map<string, int64> resources = 6;
    */
@@ -2029,7 +2037,7 @@ export declare type ActorInfoJson = {
   placementGroupId?: string;
 
   /**
-   * Its runtime environment, JSON; empty for that of its job.
+   * Its runtime environment, JSON; empty if it uses the job's environment.
    *
    * @generated from field: string runtime_env = 8;
    */
@@ -2077,7 +2085,7 @@ export declare type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> &
   class: string;
 
   /**
-   * The actor with this id, 16 bytes, and no other; empty for all.
+   * Only the actor with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes actor_id = 5;
    */
@@ -2091,14 +2099,14 @@ export declare type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> &
   pageToken: Uint8Array;
 
   /**
-   * Whose actors.
+   * The nodes whose actors are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
   scope: Scope;
 
   /**
-   * For SCOPE_SHARE: what the node knows itself of these actors, 16 bytes each and at most 10,000.
+   * For SCOPE_SHARE: the actors whose local state the node reports, 16 bytes each and at most 10,000.
    *
    * @generated from field: repeated bytes actor_ids = 8;
    */
@@ -2147,7 +2155,7 @@ export declare type ListActorsRequestJson = {
   class?: string;
 
   /**
-   * The actor with this id, 16 bytes, and no other; empty for all.
+   * Only the actor with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes actor_id = 5;
    */
@@ -2161,14 +2169,14 @@ export declare type ListActorsRequestJson = {
   pageToken?: string;
 
   /**
-   * Whose actors.
+   * The nodes whose actors are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
   scope?: ScopeJson;
 
   /**
-   * For SCOPE_SHARE: what the node knows itself of these actors, 16 bytes each and at most 10,000.
+   * For SCOPE_SHARE: the actors whose local state the node reports, 16 bytes each and at most 10,000.
    *
    * @generated from field: repeated bytes actor_ids = 8;
    */
@@ -2271,14 +2279,14 @@ export declare const ListActorsResponseSchema: GenMessage<ListActorsResponse, {j
  */
 export declare type ObjectHolder = Message<"mobula.v1.ObjectHolder"> & {
   /**
-   * The process.
+   * The process id.
    *
    * @generated from field: int32 pid = 1;
    */
   pid: number;
 
   /**
-   * Whether it is a worker; else it is a driver.
+   * Whether it is a worker. Otherwise it is a driver.
    *
    * @generated from field: bool worker = 2;
    */
@@ -2306,14 +2314,14 @@ export declare type ObjectHolder = Message<"mobula.v1.ObjectHolder"> & {
  */
 export declare type ObjectHolderJson = {
   /**
-   * The process.
+   * The process id.
    *
    * @generated from field: int32 pid = 1;
    */
   pid?: number;
 
   /**
-   * Whether it is a worker; else it is a driver.
+   * Whether it is a worker. Otherwise it is a driver.
    *
    * @generated from field: bool worker = 2;
    */
@@ -2382,7 +2390,7 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   stored: boolean;
 
   /**
-   * Mappings of it in readers, for a stored one.
+   * For a stored object: the number of mappings that readers have of it.
    *
    * @generated from field: uint64 pins = 6;
    */
@@ -2403,7 +2411,7 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   internalHolds: number;
 
   /**
-   * Where it was submitted or put, "file:line"; empty when the client does not say.
+   * Where it was submitted or put, "file:line"; empty when the client does not report it.
    *
    * @generated from field: string call_site = 9;
    */
@@ -2480,7 +2488,7 @@ export declare type ObjectInfoJson = {
   stored?: boolean;
 
   /**
-   * Mappings of it in readers, for a stored one.
+   * For a stored object: the number of mappings that readers have of it.
    *
    * @generated from field: uint64 pins = 6;
    */
@@ -2501,7 +2509,7 @@ export declare type ObjectInfoJson = {
   internalHolds?: number;
 
   /**
-   * Where it was submitted or put, "file:line"; empty when the client does not say.
+   * Where it was submitted or put, "file:line"; empty when the client does not report it.
    *
    * @generated from field: string call_site = 9;
    */
@@ -2577,7 +2585,7 @@ export declare type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest">
   minSizeBytes: bigint;
 
   /**
-   * The object with this id, 20 bytes, and no other; empty for all.
+   * Only the object with this id, 20 bytes; empty for all.
    *
    * @generated from field: bytes object_id = 5;
    */
@@ -2591,7 +2599,7 @@ export declare type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest">
   pageToken: Uint8Array;
 
   /**
-   * Whose objects.
+   * The nodes whose objects are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
@@ -2640,7 +2648,7 @@ export declare type ListObjectsRequestJson = {
   minSizeBytes?: string;
 
   /**
-   * The object with this id, 20 bytes, and no other; empty for all.
+   * Only the object with this id, 20 bytes; empty for all.
    *
    * @generated from field: bytes object_id = 5;
    */
@@ -2654,7 +2662,7 @@ export declare type ListObjectsRequestJson = {
   pageToken?: string;
 
   /**
-   * Whose objects.
+   * The nodes whose objects are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 7;
    */
@@ -3041,7 +3049,7 @@ export declare type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
   scope: Scope;
 
   /**
-   * The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+   * Only the job with this id, 16 bytes; empty for all. Older nodes ignore it.
    *
    * @generated from field: bytes job_id = 5;
    */
@@ -3090,7 +3098,7 @@ export declare type ListJobsRequestJson = {
   scope?: ScopeJson;
 
   /**
-   * The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+   * Only the job with this id, 16 bytes; empty for all. Older nodes ignore it.
    *
    * @generated from field: bytes job_id = 5;
    */
@@ -3221,7 +3229,7 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   jobId: Uint8Array;
 
   /**
-   * The process; 0 before it is known.
+   * The process id; 0 before it is known.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -3249,14 +3257,14 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   isolation: Isolation;
 
   /**
-   * Tasks that it has.
+   * The number of tasks that are assigned to it.
    *
    * @generated from field: uint32 tasks = 7;
    */
   tasks: number;
 
   /**
-   * Actors that live in it.
+   * The number of actors that it hosts.
    *
    * @generated from field: uint32 actors = 8;
    */
@@ -3270,14 +3278,14 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   startedUnixNs: bigint;
 
   /**
-   * When it ended; 0 while it lives.
+   * When it exited; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 10;
    */
   endedUnixNs: bigint;
 
   /**
-   * Why it exited, in words; at most 1,000 characters.
+   * Why it exited, as readable text; at most 1,000 characters.
    *
    * @generated from field: string exit = 11;
    */
@@ -3319,7 +3327,7 @@ export declare type WorkerInfoJson = {
   jobId?: string;
 
   /**
-   * The process; 0 before it is known.
+   * The process id; 0 before it is known.
    *
    * @generated from field: int32 pid = 3;
    */
@@ -3347,14 +3355,14 @@ export declare type WorkerInfoJson = {
   isolation?: IsolationJson;
 
   /**
-   * Tasks that it has.
+   * The number of tasks that are assigned to it.
    *
    * @generated from field: uint32 tasks = 7;
    */
   tasks?: number;
 
   /**
-   * Actors that live in it.
+   * The number of actors that it hosts.
    *
    * @generated from field: uint32 actors = 8;
    */
@@ -3368,14 +3376,14 @@ export declare type WorkerInfoJson = {
   startedUnixNs?: string;
 
   /**
-   * When it ended; 0 while it lives.
+   * When it exited; 0 while it is alive.
    *
    * @generated from field: int64 ended_unix_ns = 10;
    */
   endedUnixNs?: string;
 
   /**
-   * Why it exited, in words; at most 1,000 characters.
+   * Why it exited, as readable text; at most 1,000 characters.
    *
    * @generated from field: string exit = 11;
    */
@@ -3430,7 +3438,7 @@ export declare type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest">
   jobId: Uint8Array;
 
   /**
-   * The worker with this id, 16 bytes, and no other; empty for all.
+   * Only the worker with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes worker_id = 4;
    */
@@ -3444,7 +3452,7 @@ export declare type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest">
   pageToken: Uint8Array;
 
   /**
-   * Whose workers.
+   * The nodes whose workers are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 6;
    */
@@ -3479,7 +3487,7 @@ export declare type ListWorkersRequestJson = {
   jobId?: string;
 
   /**
-   * The worker with this id, 16 bytes, and no other; empty for all.
+   * Only the worker with this id, 16 bytes; empty for all.
    *
    * @generated from field: bytes worker_id = 4;
    */
@@ -3493,7 +3501,7 @@ export declare type ListWorkersRequestJson = {
   pageToken?: string;
 
   /**
-   * Whose workers.
+   * The nodes whose workers are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 6;
    */
@@ -3693,7 +3701,7 @@ export declare type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacemen
   pageToken: Uint8Array;
 
   /**
-   * Whose groups.
+   * The nodes whose groups are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 5;
    */
@@ -3742,7 +3750,7 @@ export declare type ListPlacementGroupsRequestJson = {
   pageToken?: string;
 
   /**
-   * Whose groups.
+   * The nodes whose groups are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 5;
    */
@@ -3866,14 +3874,15 @@ export declare type RuntimeEnvInfo = Message<"mobula.v1.RuntimeEnvInfo"> & {
   state: RuntimeEnvState;
 
   /**
-   * How long it took to set it up, or to fail, in nanoseconds; 0 when there was nothing to do, or nothing has been done.
+   * How long the setup took until it succeeded or failed, in nanoseconds; 0 if no setup was needed, or none has been
+   * done yet.
    *
    * @generated from field: int64 setup_ns = 4;
    */
   setupNs: bigint;
 
   /**
-   * Workers that have it.
+   * The number of workers that use it.
    *
    * @generated from field: uint32 workers = 5;
    */
@@ -3922,14 +3931,15 @@ export declare type RuntimeEnvInfoJson = {
   state?: RuntimeEnvStateJson;
 
   /**
-   * How long it took to set it up, or to fail, in nanoseconds; 0 when there was nothing to do, or nothing has been done.
+   * How long the setup took until it succeeded or failed, in nanoseconds; 0 if no setup was needed, or none has been
+   * done yet.
    *
    * @generated from field: int64 setup_ns = 4;
    */
   setupNs?: string;
 
   /**
-   * Workers that have it.
+   * The number of workers that use it.
    *
    * @generated from field: uint32 workers = 5;
    */
@@ -3970,7 +3980,7 @@ export declare type ListRuntimeEnvsRequest = Message<"mobula.v1.ListRuntimeEnvsR
   limit: number;
 
   /**
-   * Whose runtime environments.
+   * The nodes whose runtime environments are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -3991,7 +4001,7 @@ export declare type ListRuntimeEnvsRequestJson = {
   limit?: number;
 
   /**
-   * Whose runtime environments.
+   * The nodes whose runtime environments are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4073,7 +4083,7 @@ export declare const ListRuntimeEnvsResponseSchema: GenMessage<ListRuntimeEnvsRe
  */
 export declare type EventInfo = Message<"mobula.v1.EventInfo"> & {
   /**
-   * When, Unix time in nanoseconds.
+   * When it happened, Unix time in nanoseconds.
    *
    * @generated from field: int64 unix_ns = 1;
    */
@@ -4101,21 +4111,21 @@ export declare type EventInfo = Message<"mobula.v1.EventInfo"> & {
   id: Uint8Array;
 
   /**
-   * What happened, in words; at most 1,000 characters.
+   * What happened, as readable text; at most 1,000 characters.
    *
    * @generated from field: string message = 5;
    */
   message: string;
 
   /**
-   * The job, 16 bytes; empty for a node's.
+   * The job, 16 bytes; empty for an event of a node.
    *
    * @generated from field: bytes job_id = 6;
    */
   jobId: Uint8Array;
 
   /**
-   * The process; 0 when there is none.
+   * The process id; 0 when there is none.
    *
    * @generated from field: int32 pid = 7;
    */
@@ -4143,7 +4153,7 @@ export declare type EventInfo = Message<"mobula.v1.EventInfo"> & {
  */
 export declare type EventInfoJson = {
   /**
-   * When, Unix time in nanoseconds.
+   * When it happened, Unix time in nanoseconds.
    *
    * @generated from field: int64 unix_ns = 1;
    */
@@ -4171,21 +4181,21 @@ export declare type EventInfoJson = {
   id?: string;
 
   /**
-   * What happened, in words; at most 1,000 characters.
+   * What happened, as readable text; at most 1,000 characters.
    *
    * @generated from field: string message = 5;
    */
   message?: string;
 
   /**
-   * The job, 16 bytes; empty for a node's.
+   * The job, 16 bytes; empty for an event of a node.
    *
    * @generated from field: bytes job_id = 6;
    */
   jobId?: string;
 
   /**
-   * The process; 0 when there is none.
+   * The process id; 0 when there is none.
    *
    * @generated from field: int32 pid = 7;
    */
@@ -4226,7 +4236,7 @@ export declare type ListEventsRequest = Message<"mobula.v1.ListEventsRequest"> &
   limit: number;
 
   /**
-   * Whose events.
+   * The nodes whose events are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4269,7 +4279,7 @@ export declare type ListEventsRequestJson = {
   limit?: number;
 
   /**
-   * Whose events.
+   * The nodes whose events are requested.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4367,7 +4377,7 @@ export declare type ListEventsResponseJson = {
 export declare const ListEventsResponseSchema: GenMessage<ListEventsResponse, {jsonType: ListEventsResponseJson}>;
 
 /**
- * LogFile is a file in a node's directory of logs.
+ * LogFile is a file in a node's log directory.
  *
  * @generated from message mobula.v1.LogFile
  */
@@ -4416,7 +4426,7 @@ export declare type LogFile = Message<"mobula.v1.LogFile"> & {
 };
 
 /**
- * LogFile is a file in a node's directory of logs.
+ * LogFile is a file in a node's log directory.
  *
  * @generated from message mobula.v1.LogFile
  */
@@ -4484,7 +4494,7 @@ export declare type ListLogsRequest = Message<"mobula.v1.ListLogsRequest"> & {
   glob: string;
 
   /**
-   * Whose logs. With SCOPE_CLUSTER the answer has at most 10,000 files.
+   * The nodes whose logs are requested. With SCOPE_CLUSTER the answer has at most 10,000 files.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4512,7 +4522,7 @@ export declare type ListLogsRequestJson = {
   glob?: string;
 
   /**
-   * Whose logs. With SCOPE_CLUSTER the answer has at most 10,000 files.
+   * The nodes whose logs are requested. With SCOPE_CLUSTER the answer has at most 10,000 files.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4588,7 +4598,8 @@ export declare const ListLogsResponseSchema: GenMessage<ListLogsResponse, {jsonT
  */
 export declare type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   /**
-   * A file that ListLogs lists. An old one, NAME.1, is read before NAME as one log, and can be named to read only it.
+   * A file that ListLogs lists. If there is a rotated file NAME.1, it is read before NAME, as part of the same log. To
+   * read only the rotated file, pass its name.
    *
    * @generated from field: string name = 1;
    */
@@ -4616,21 +4627,21 @@ export declare type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   taskId: Uint8Array;
 
   /**
-   * A worker's process.
+   * A worker's process id.
    *
    * @generated from field: int32 pid = 5;
    */
   pid: number;
 
   /**
-   * Which output of a worker.
+   * The worker's output stream to read.
    *
    * @generated from field: mobula.v1.LogStream stream = 6;
    */
   stream: LogStream;
 
   /**
-   * Begin this many lines before the end, at most 1,000,000; not set: at offset.
+   * Begin this many lines before the end, at most 1,000,000. If it is not set, reading begins at offset.
    *
    * @generated from field: optional uint32 tail = 7;
    */
@@ -4673,7 +4684,8 @@ export declare type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
  */
 export declare type ReadLogRequestJson = {
   /**
-   * A file that ListLogs lists. An old one, NAME.1, is read before NAME as one log, and can be named to read only it.
+   * A file that ListLogs lists. If there is a rotated file NAME.1, it is read before NAME, as part of the same log. To
+   * read only the rotated file, pass its name.
    *
    * @generated from field: string name = 1;
    */
@@ -4701,21 +4713,21 @@ export declare type ReadLogRequestJson = {
   taskId?: string;
 
   /**
-   * A worker's process.
+   * A worker's process id.
    *
    * @generated from field: int32 pid = 5;
    */
   pid?: number;
 
   /**
-   * Which output of a worker.
+   * The worker's output stream to read.
    *
    * @generated from field: mobula.v1.LogStream stream = 6;
    */
   stream?: LogStreamJson;
 
   /**
-   * Begin this many lines before the end, at most 1,000,000; not set: at offset.
+   * Begin this many lines before the end, at most 1,000,000. If it is not set, reading begins at offset.
    *
    * @generated from field: optional uint32 tail = 7;
    */
@@ -4770,7 +4782,8 @@ export declare type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   name: string;
 
   /**
-   * Whole lines, 256 KiB or a little more at most; they need not be UTF-8. Empty when there are none, or none yet.
+   * Whole lines, up to about 256 KiB, which may be slightly exceeded. They need not be UTF-8. It is empty if no lines
+   * are available now.
    *
    * @generated from field: bytes data = 2;
    */
@@ -4798,14 +4811,14 @@ export declare type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   lostBytes: bigint;
 
   /**
-   * Whether there is nothing more at present.
+   * Whether the current end of the log was reached.
    *
    * @generated from field: bool end = 6;
    */
   end: boolean;
 
   /**
-   * Whether there may be more later.
+   * Whether the log may still grow.
    *
    * @generated from field: bool live = 7;
    */
@@ -4833,7 +4846,8 @@ export declare type ReadLogResponseJson = {
   name?: string;
 
   /**
-   * Whole lines, 256 KiB or a little more at most; they need not be UTF-8. Empty when there are none, or none yet.
+   * Whole lines, up to about 256 KiB, which may be slightly exceeded. They need not be UTF-8. It is empty if no lines
+   * are available now.
    *
    * @generated from field: bytes data = 2;
    */
@@ -4861,14 +4875,14 @@ export declare type ReadLogResponseJson = {
   lostBytes?: string;
 
   /**
-   * Whether there is nothing more at present.
+   * Whether the current end of the log was reached.
    *
    * @generated from field: bool end = 6;
    */
   end?: boolean;
 
   /**
-   * Whether there may be more later.
+   * Whether the log may still grow.
    *
    * @generated from field: bool live = 7;
    */
@@ -4909,7 +4923,7 @@ export declare type ExplainRequest = Message<"mobula.v1.ExplainRequest"> & {
   scope: Scope;
 
   /**
-   * How many nodes have passed the question on, for SCOPE_CLUSTER; at 4 it goes no further.
+   * For SCOPE_CLUSTER: the number of nodes that have forwarded the request. At 4, the request is not forwarded again.
    *
    * @generated from field: uint32 hops = 3;
    */
@@ -4937,7 +4951,7 @@ export declare type ExplainRequestJson = {
   scope?: ScopeJson;
 
   /**
-   * How many nodes have passed the question on, for SCOPE_CLUSTER; at 4 it goes no further.
+   * For SCOPE_CLUSTER: the number of nodes that have forwarded the request. At 4, the request is not forwarded again.
    *
    * @generated from field: uint32 hops = 3;
    */
@@ -4957,7 +4971,7 @@ export declare const ExplainRequestSchema: GenMessage<ExplainRequest, {jsonType:
  */
 export declare type ExplainResponse = Message<"mobula.v1.ExplainResponse"> & {
   /**
-   * Lines for a person.
+   * The explanation, as human-readable lines.
    *
    * @generated from field: string text = 1;
    */
@@ -4978,7 +4992,7 @@ export declare type ExplainResponse = Message<"mobula.v1.ExplainResponse"> & {
  */
 export declare type ExplainResponseJson = {
   /**
-   * Lines for a person.
+   * The explanation, as human-readable lines.
    *
    * @generated from field: string text = 1;
    */
@@ -5012,7 +5026,7 @@ export declare type ExplanationStep = Message<"mobula.v1.ExplanationStep"> & {
   depth: number;
 
   /**
-   * The line, for a person.
+   * The human-readable line.
    *
    * @generated from field: string text = 2;
    */
@@ -5068,7 +5082,7 @@ export declare type ExplanationStepJson = {
   depth?: number;
 
   /**
-   * The line, for a person.
+   * The human-readable line.
    *
    * @generated from field: string text = 2;
    */
@@ -5185,7 +5199,7 @@ export declare const DrainRequestSchema: GenMessage<DrainRequest, {jsonType: Dra
  */
 export declare type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
   /**
-   * What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
+   * What it waits for, as readable text, such as "2 tasks"; empty if the node is shutting down.
    *
    * @generated from field: repeated string held = 1;
    */
@@ -5199,7 +5213,7 @@ export declare type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
  */
 export declare type DrainResponseJson = {
   /**
-   * What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
+   * What it waits for, as readable text, such as "2 tasks"; empty if the node is shutting down.
    *
    * @generated from field: repeated string held = 1;
    */
@@ -5219,7 +5233,7 @@ export declare const DrainResponseSchema: GenMessage<DrainResponse, {jsonType: D
  */
 export declare type ShutdownRequest = Message<"mobula.v1.ShutdownRequest"> & {
   /**
-   * Why, for the log; at most 256 bytes.
+   * The reason, for the log; at most 256 bytes.
    *
    * @generated from field: string reason = 1;
    */
@@ -5233,7 +5247,7 @@ export declare type ShutdownRequest = Message<"mobula.v1.ShutdownRequest"> & {
  */
 export declare type ShutdownRequestJson = {
   /**
-   * Why, for the log; at most 256 bytes.
+   * The reason, for the log; at most 256 bytes.
    *
    * @generated from field: string reason = 1;
    */
@@ -5287,14 +5301,14 @@ export declare const ShutdownResponseSchema: GenMessage<ShutdownResponse, {jsonT
  */
 export enum Scope {
   /**
-   * Not set: the state of the node that is asked.
+   * Not set: the state of the receiving node.
    *
    * @generated from enum value: SCOPE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * The state of all nodes. The node that is asked asks the others, and waits three seconds for each.
+   * The state of all nodes. The receiving node asks the other nodes, and waits three seconds for each.
    *
    * @generated from enum value: SCOPE_CLUSTER = 1;
    */
@@ -5327,7 +5341,7 @@ export declare const ScopeSchema: GenEnum<Scope, ScopeJson>;
  */
 export enum TaskState {
   /**
-   * Not set; as a filter, any.
+   * Not set. As a filter, it matches every state.
    *
    * @generated from enum value: TASK_STATE_UNSPECIFIED = 0;
    */
@@ -5395,7 +5409,7 @@ export declare const TaskStateSchema: GenEnum<TaskState, TaskStateJson>;
  */
 export enum ObjectState {
   /**
-   * Not set; as a filter, any.
+   * Not set. As a filter, it matches every state.
    *
    * @generated from enum value: OBJECT_STATE_UNSPECIFIED = 0;
    */
@@ -5442,42 +5456,42 @@ export declare const ObjectStateSchema: GenEnum<ObjectState, ObjectStateJson>;
  */
 export enum WorkerState {
   /**
-   * Not set; as a filter, any.
+   * Not set. As a filter, it matches every state.
    *
    * @generated from enum value: WORKER_STATE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * Started, not ready.
+   * It has started, but is not ready yet.
    *
    * @generated from enum value: WORKER_STATE_STARTING = 1;
    */
   STARTING = 1,
 
   /**
-   * Ready, with nothing to do.
+   * It is ready, and has no work.
    *
    * @generated from enum value: WORKER_STATE_IDLE = 2;
    */
   IDLE = 2,
 
   /**
-   * Runs tasks or holds actors.
+   * It runs tasks or hosts actors.
    *
    * @generated from enum value: WORKER_STATE_BUSY = 3;
    */
   BUSY = 3,
 
   /**
-   * Accepts no new work, and is about to exit.
+   * It accepts no new work, and is about to exit.
    *
    * @generated from enum value: WORKER_STATE_ENDING = 4;
    */
   ENDING = 4,
 
   /**
-   * Has exited.
+   * It has exited.
    *
    * @generated from enum value: WORKER_STATE_ENDED = 5;
    */
@@ -5503,7 +5517,7 @@ export declare const WorkerStateSchema: GenEnum<WorkerState, WorkerStateJson>;
  */
 export enum ExitType {
   /**
-   * Not set: it lives.
+   * Not set: the process is still running.
    *
    * @generated from enum value: EXIT_TYPE_UNSPECIFIED = 0;
    */
@@ -5571,7 +5585,7 @@ export enum RuntimeEnvState {
   UNSPECIFIED = 0,
 
   /**
-   * Nothing has needed it.
+   * No task or actor has needed it yet.
    *
    * @generated from enum value: RUNTIME_ENV_STATE_IDLE = 1;
    */
@@ -5625,35 +5639,35 @@ export enum EventSource {
   UNSPECIFIED = 0,
 
   /**
-   * A node began, or ended.
+   * A node started or stopped.
    *
    * @generated from enum value: EVENT_SOURCE_NODE = 1;
    */
   NODE = 1,
 
   /**
-   * A job began, or ended.
+   * A job started or finished.
    *
    * @generated from enum value: EVENT_SOURCE_JOB = 2;
    */
   JOB = 2,
 
   /**
-   * A worker process ended.
+   * A worker process exited.
    *
    * @generated from enum value: EVENT_SOURCE_WORKER = 3;
    */
   WORKER = 3,
 
   /**
-   * An actor ended.
+   * An actor died.
    *
    * @generated from enum value: EVENT_SOURCE_ACTOR = 4;
    */
   ACTOR = 4,
 
   /**
-   * A task failed. One event stands for all tasks of a FailureGroup, and has the id and the time of the first.
+   * A task failed. One event represents all tasks of a FailureGroup, and has the id and the time of the first.
    *
    * @generated from enum value: EVENT_SOURCE_TASK = 5;
    */
@@ -6071,7 +6085,8 @@ export declare const NodeService: GenService<{
     output: typeof ListEventsResponseSchema;
   },
   /**
-   * ListLogs lists the files in the node's directory of logs, by name. It is FAILED_PRECONDITION when the node keeps none, like ReadLog.
+   * ListLogs lists the files in the node's log directory, sorted by name. If the node keeps no logs, ListLogs and
+   * ReadLog fail with FAILED_PRECONDITION.
    *
    * @generated from rpc mobula.v1.NodeService.ListLogs
    */
@@ -6092,7 +6107,8 @@ export declare const NodeService: GenService<{
     output: typeof ReadLogResponseSchema;
   },
   /**
-   * Explain says in words why a task, an actor or an object is not ready. It is NOT_FOUND when the node does not know it.
+   * Explain describes why a task, an actor or an object is not ready. It fails with NOT_FOUND if the node does not know
+   * the id.
    *
    * @generated from rpc mobula.v1.NodeService.Explain
    */

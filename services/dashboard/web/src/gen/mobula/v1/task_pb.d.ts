@@ -65,21 +65,21 @@ export declare const LanguageSchema: GenEnum<Language, LanguageJson>;
  */
 export enum Isolation {
   /**
-   * The language's default: shared for Go, a process of its own for Python.
+   * The language's default. Go tasks share a process. Python and TypeScript tasks each have their own process.
    *
    * @generated from enum value: ISOLATION_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * With other tasks of the job.
+   * The process is shared with other tasks of the job.
    *
    * @generated from enum value: ISOLATION_SHARED = 1;
    */
   SHARED = 1,
 
   /**
-   * A process that runs nothing else meanwhile.
+   * The process runs nothing else at the same time.
    *
    * @generated from enum value: ISOLATION_PROCESS = 2;
    */

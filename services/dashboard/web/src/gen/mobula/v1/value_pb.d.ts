@@ -13,7 +13,7 @@ import type { Message } from "@bufbuild/protobuf";
 export declare const file_mobula_v1_value: GenFile;
 
 /**
- * Block is a place in a shared-memory segment.
+ * Block is a range of bytes in a shared-memory segment.
  *
  * @generated from message mobula.v1.Block
  */
@@ -48,7 +48,7 @@ export declare type Block = Message<"mobula.v1.Block"> & {
 };
 
 /**
- * Block is a place in a shared-memory segment.
+ * Block is a range of bytes in a shared-memory segment.
  *
  * @generated from message mobula.v1.Block
  */
@@ -116,7 +116,7 @@ export declare type Value = Message<"mobula.v1.Value"> & {
   buffers: Uint8Array[];
 
   /**
-   * The ids of all refs inside the value, 20 bytes each, one after the other, in the order in which the metadata numbers them.
+   * The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
    *
    * @generated from field: bytes refs = 4;
    */
@@ -137,8 +137,8 @@ export declare type Value = Message<"mobula.v1.Value"> & {
   awayBytes: bigint;
 
   /**
-   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A reconstructed value has
-   * another stamp than the lost one.
+   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+   * reconstructed value has a different stamp from the lost value.
    *
    * @generated from field: uint32 away_stamp = 7;
    */
@@ -180,7 +180,7 @@ export declare type ValueJson = {
   buffers?: string[];
 
   /**
-   * The ids of all refs inside the value, 20 bytes each, one after the other, in the order in which the metadata numbers them.
+   * The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
    *
    * @generated from field: bytes refs = 4;
    */
@@ -201,8 +201,8 @@ export declare type ValueJson = {
   awayBytes?: string;
 
   /**
-   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A reconstructed value has
-   * another stamp than the lost one.
+   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+   * reconstructed value has a different stamp from the lost value.
    *
    * @generated from field: uint32 away_stamp = 7;
    */
@@ -236,7 +236,7 @@ export declare type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   message: string;
 
   /**
-   * The language's name of its type, for people ("*fs.PathError").
+   * The name of its type in its language, for display, such as "*fs.PathError".
    *
    * @generated from field: string type_name = 2;
    */
@@ -257,14 +257,16 @@ export declare type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   payload?: Value | undefined;
 
   /**
-   * How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a linear list.
+   * The number of its direct causes. They are the next links, and each is followed by its own causes. If the number is
+   * 0 in all links, the chain is a linear list.
    *
    * @generated from field: uint32 causes = 5;
    */
   causes: number;
 
   /**
-   * The type with its import path ("*io/fs.PathError"), by which processes of one program know it; empty when it has no name.
+   * The type with its import path ("*io/fs.PathError"), by which processes of one program identify it; empty if the
+   * type has no name.
    *
    * @generated from field: string type_path = 6;
    */
@@ -292,7 +294,7 @@ export declare type ErrorLinkJson = {
   message?: string;
 
   /**
-   * The language's name of its type, for people ("*fs.PathError").
+   * The name of its type in its language, for display, such as "*fs.PathError".
    *
    * @generated from field: string type_name = 2;
    */
@@ -313,14 +315,16 @@ export declare type ErrorLinkJson = {
   payload?: ValueJson;
 
   /**
-   * How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a linear list.
+   * The number of its direct causes. They are the next links, and each is followed by its own causes. If the number is
+   * 0 in all links, the chain is a linear list.
    *
    * @generated from field: uint32 causes = 5;
    */
   causes?: number;
 
   /**
-   * The type with its import path ("*io/fs.PathError"), by which processes of one program know it; empty when it has no name.
+   * The type with its import path ("*io/fs.PathError"), by which processes of one program identify it; empty if the
+   * type has no name.
    *
    * @generated from field: string type_path = 6;
    */
@@ -341,7 +345,8 @@ export declare type ErrorLinkJson = {
 export declare const ErrorLinkSchema: GenMessage<ErrorLink, {jsonType: ErrorLinkJson}>;
 
 /**
- * ErrorValue is an error as data: what happened, where, why, whether the work may have run, what to do.
+ * ErrorValue is an error as data. It says what happened, where and why, whether the work may have run, and what the
+ * user can do.
  *
  * @generated from message mobula.v1.ErrorValue
  */
@@ -354,7 +359,7 @@ export declare type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
   kind: ErrorKind;
 
   /**
-   * One sentence that a person understands; at most 64 KiB.
+   * One human-readable sentence; at most 64 KiB.
    *
    * @generated from field: string message = 2;
    */
@@ -417,7 +422,7 @@ export declare type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
   chain: ErrorLink[];
 
   /**
-   * What to do about it, for a person.
+   * Advice on what the user can do about the error.
    *
    * @generated from field: string hint = 11;
    */
@@ -431,7 +436,7 @@ export declare type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
   callSite: string;
 
   /**
-   * The error that led to this one (an argument's failure, the death of an actor's constructor).
+   * The error that caused this error, such as the failure of an argument or of an actor's constructor.
    *
    * @generated from field: mobula.v1.ErrorValue cause = 13;
    */
@@ -481,7 +486,8 @@ export declare type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
 };
 
 /**
- * ErrorValue is an error as data: what happened, where, why, whether the work may have run, what to do.
+ * ErrorValue is an error as data. It says what happened, where and why, whether the work may have run, and what the
+ * user can do.
  *
  * @generated from message mobula.v1.ErrorValue
  */
@@ -494,7 +500,7 @@ export declare type ErrorValueJson = {
   kind?: ErrorKindJson;
 
   /**
-   * One sentence that a person understands; at most 64 KiB.
+   * One human-readable sentence; at most 64 KiB.
    *
    * @generated from field: string message = 2;
    */
@@ -557,7 +563,7 @@ export declare type ErrorValueJson = {
   chain?: ErrorLinkJson[];
 
   /**
-   * What to do about it, for a person.
+   * Advice on what the user can do about the error.
    *
    * @generated from field: string hint = 11;
    */
@@ -571,7 +577,7 @@ export declare type ErrorValueJson = {
   callSite?: string;
 
   /**
-   * The error that led to this one (an argument's failure, the death of an actor's constructor).
+   * The error that caused this error, such as the failure of an argument or of an actor's constructor.
    *
    * @generated from field: mobula.v1.ErrorValue cause = 13;
    */
@@ -674,7 +680,7 @@ export declare type ValueFormatJson = "VALUE_FORMAT_UNSPECIFIED" | "VALUE_FORMAT
 export declare const ValueFormatSchema: GenEnum<ValueFormat, ValueFormatJson>;
 
 /**
- * ErrorKind is what happened, as a program branches on it.
+ * ErrorKind classifies an error. Programs branch on it.
  *
  * @generated from enum mobula.v1.ErrorKind
  */
@@ -743,7 +749,7 @@ export enum ErrorKind {
   QUEUE_FULL = 8,
 
   /**
-   * The object store cannot hold the object, now or ever, as the message says.
+   * The object does not fit into the object store. The message says whether that is temporary or permanent.
    *
    * @generated from enum value: ERROR_KIND_STORE_FULL = 9;
    */
@@ -792,7 +798,7 @@ export enum ErrorKind {
   STALE_STUBS = 15,
 
   /**
-   * A value cannot be sent, or cannot be read as the wanted type.
+   * A value cannot be sent, or cannot be read as the requested type.
    *
    * @generated from enum value: ERROR_KIND_BAD_VALUE = 16;
    */
@@ -813,7 +819,7 @@ export enum ErrorKind {
   INTERNAL = 18,
 
   /**
-   * A worker process could not be started, or did not take over.
+   * A worker process could not be started, or did not begin to act as a worker.
    *
    * @generated from enum value: ERROR_KIND_WORKER_START = 19;
    */
@@ -841,7 +847,7 @@ export enum ErrorKind {
   UNAVAILABLE = 22,
 
   /**
-   * The job or session ended before the work did.
+   * The job or session ended before the work finished.
    *
    * @generated from enum value: ERROR_KIND_SESSION_CLOSED = 23;
    */
@@ -877,7 +883,7 @@ export enum ErrorKind {
 }
 
 /**
- * ErrorKind is what happened, as a program branches on it.
+ * ErrorKind classifies an error. Programs branch on it.
  *
  * @generated from enum mobula.v1.ErrorKind
  */
@@ -895,7 +901,7 @@ export declare const ErrorKindSchema: GenEnum<ErrorKind, ErrorKindJson>;
  */
 export enum ErrorReason {
   /**
-   * Not set: there is no more to say than the kind, or the sender is older than this field.
+   * Not set: the kind needs no further reason, or the sender is older than this field.
    *
    * @generated from enum value: ERROR_REASON_UNSPECIFIED = 0;
    */

@@ -50,7 +50,7 @@ export declare type ListServersResponse = Message<"mobula.servers.v1.ListServers
   servers: ServerHealth[];
 
   /**
-   * How many shards serve.
+   * The number of shards that are serving.
    *
    * @generated from field: uint32 shards = 2;
    */
@@ -78,7 +78,7 @@ export declare type ListServersResponseJson = {
   servers?: ServerHealthJson[];
 
   /**
-   * How many shards serve.
+   * The number of shards that are serving.
    *
    * @generated from field: uint32 shards = 2;
    */
@@ -112,14 +112,14 @@ export declare type ServerHealth = Message<"mobula.servers.v1.ServerHealth"> & {
   record?: ServerRecord | undefined;
 
   /**
-   * Whether it is the one that answers.
+   * Whether it is the answering server.
    *
    * @generated from field: bool self = 2;
    */
   self: boolean;
 
   /**
-   * Whether it has answered lately.
+   * Whether it has answered recently.
    *
    * @generated from field: bool reachable = 3;
    */
@@ -140,7 +140,7 @@ export declare type ServerHealth = Message<"mobula.servers.v1.ServerHealth"> & {
   behind: bigint;
 
   /**
-   * What is wrong with its disk, for people; empty if nothing is.
+   * What is wrong with its disk, for display; empty if nothing is.
    *
    * @generated from field: string trouble = 6;
    */
@@ -161,14 +161,14 @@ export declare type ServerHealthJson = {
   record?: ServerRecordJson;
 
   /**
-   * Whether it is the one that answers.
+   * Whether it is the answering server.
    *
    * @generated from field: bool self = 2;
    */
   self?: boolean;
 
   /**
-   * Whether it has answered lately.
+   * Whether it has answered recently.
    *
    * @generated from field: bool reachable = 3;
    */
@@ -189,7 +189,7 @@ export declare type ServerHealthJson = {
   behind?: string;
 
   /**
-   * What is wrong with its disk, for people; empty if nothing is.
+   * What is wrong with its disk, for display; empty if nothing is.
    *
    * @generated from field: string trouble = 6;
    */
@@ -203,7 +203,7 @@ export declare type ServerHealthJson = {
 export declare const ServerHealthSchema: GenMessage<ServerHealth, {jsonType: ServerHealthJson}>;
 
 /**
- * ServersService is served by every server, beside ControlPlaneService.
+ * ServersService is served by every server, in addition to ControlPlaneService.
  *
  * @generated from service mobula.servers.v1.ServersService
  */

@@ -1,4 +1,4 @@
-# Marshalling without reflection for what goes through the control plane's log and snapshots. See buf.gen.session.yaml.
+# Marshalling without reflection for the control plane's log and snapshots. See buf.gen.session.yaml.
 version: v2
 inputs:
   - directory: proto

@@ -1,9 +1,7 @@
-# What is generated from proto/, all of it offline: every plugin is a binary that the Makefile builds from a pinned module
-# under tools/, or that a pinned package carries. A language is added as one more entry, with `out` at the folder that its client
-# owns. `clean` empties each `out` first, so that nothing written by hand may live there, and the output of a deleted schema disappears
-# with it. TypeScript, which needs only the session protocol, has buf.gen.typescript.yaml.
+# The Go and Python code of the schemas. Paths are relative to the root of the repository, where `make generate` runs.
+# Every plugin is a pinned local program, so generation needs no network.
 #
-# Marshalling without reflection is added to the schemas that need it, after this, from buf.gen.session.yaml and buf.gen.controlplane.yaml.
+# `clean` empties each `out` first, which removes the code of a deleted schema. So no hand-written file may be stored there.
 version: v2
 clean: true
 inputs:

@@ -1,7 +1,5 @@
 # The protobuf module. `make lint` checks style, format and compatibility with the main branch.
 version: v2
-modules:
-  - path: proto
 lint:
   use:
     # Naming, packages, enums that start at _UNSPECIFIED, one package a directory.

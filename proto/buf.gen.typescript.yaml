@@ -1,5 +1,4 @@
-# The messages that the TypeScript client speaks: those of the session protocol and the state API. The plugin is one of the client's pinned
-# packages; `make generate` installs them before.
+# The messages of the session protocol and the state API for the TypeScript client. The plugin is one of the client's pinned packages.
 version: v2
 clean: true
 inputs:
