@@ -8,7 +8,7 @@ SHELL := bash
 MAKEFLAGS += --no-print-directory
 
 # The version that the binary reports.
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION ?= $(shell tools/version.sh)
 # The Python from which the environments are created (3.11 or newer).
 PYTHON ?= python3
 # How bin/mobula is built. The tests use plain `go build`, whose compiled packages they share with the linters.

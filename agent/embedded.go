@@ -34,7 +34,7 @@ func EmbedClusters(open OpenCluster) { embeddedCluster = open }
 // ServeEmbedded runs a node that a driver has started for itself. The node serves the driver on the role's descriptor and stops when the
 // driver exits. A signal kills the node and its workers in the usual way, and the driver then removes the directory.
 //
-// cfg supplies the function fields, which the driver's JSON settings cannot carry.
+// cfg supplies the defaults and the function fields, which the driver's JSON settings cannot carry.
 func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	if err := json.Unmarshal([]byte(child.Settings[EmbeddedSetting]), &cfg); err != nil {
 		return errors.Join(fmt.Errorf("read the node's settings: %w", err), child.Refuse(err.Error()))

@@ -104,8 +104,11 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
         return ""
 
     def _build(self, binary: Path) -> None:
-        """Builds the binary with the package's version in it."""
-        flags = ["-trimpath", "-buildvcs=false", "-ldflags", f"-s -w -X main.version=v{self.metadata.version}"]
+        """Builds the binary with the version of its sources in it."""
+        if shutil.which("go") is None:
+            raise RuntimeError(_NO_GO)
+        version = subprocess.check_output(["/bin/sh", self._go_root() / "tools/version.sh"], text=True)
+        flags = ["-trimpath", "-buildvcs=false", "-ldflags", f"-s -w -X main.version={version.strip()}"]
         # A new file, then a rename: the old binary may be running.
         fresh = binary.with_name(".mobula.new")
         self._go("build", *flags, "-o", str(fresh), "./cmd/mobula")
@@ -114,7 +117,7 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
     def _go_sources(self) -> Iterator[tuple[Path, Path]]:
         """Yields (root, file) for each file of this module that the binary is built from, on any platform."""
         root = self._go_root()
-        files = {root / "go.mod", root / "go.sum", root / "LICENSE"}
+        files = {root / "go.mod", root / "go.sum", root / "LICENSE", root / "tools/version.sh"}
         for system, machine in _TAGS:
             listed = self._go("list", "-deps", "-json=Dir,Module,GoFiles,EmbedFiles", "./cmd/mobula", GOOS=system, GOARCH=machine)
             for package in _documents(listed):

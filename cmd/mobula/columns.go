@@ -186,6 +186,7 @@ func nodeColumns() []column[*mobulav1.NodeInfo] {
 		{"", "queued", func(n row) any { return n.GetQueued() }},
 		{"FREE", "", func(n row) any { return free(n) }},
 		{"ADDRESS", "address", func(n row) any { return n.GetRecord().GetAddress() }},
+		{"VERSION", "", func(n row) any { return n.GetRecord().GetBuild() }},
 		{"CAUSE", "cause", func(n row) any { return n.GetRecord().GetCause().GetMessage() }},
 	}
 }

@@ -58,7 +58,8 @@ func embedded(child *takeover.Child) int {
 	if child.Kind != takeover.KindNode {
 		takeover.Exit(errors.Join(fmt.Errorf("the mobula binary cannot be a %s", child.Kind), child.Refuse("the mobula binary cannot be a "+string(child.Kind))))
 	}
-	if err := agent.ServeEmbedded(child, agent.Config{Metrics: metrics.Serve, Cluster: cluster.Open, OpenDashboard: dashboard.Open}); err != nil {
+	cfg := agent.Config{Build: buildVersion(), Metrics: metrics.Serve, Cluster: cluster.Open, OpenDashboard: dashboard.Open}
+	if err := agent.ServeEmbedded(child, cfg); err != nil {
 		fmt.Fprintln(os.Stderr, "mobula:", err)
 		return exitFailed
 	}

@@ -1,26 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	release "github.com/mobula-dev/mobula/internal/version"
 )
 
-// version is set by the linker (-X main.version=…). If it is empty, the module's version is used.
+// version is set by the linker (-X main.version=…) to the output of tools/version.sh. A plain `go build` leaves it empty.
 var version string
 
 // buildVersion returns the version of this binary.
-func buildVersion() string {
-	if version != "" {
-		return version
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
-	}
-	return "unknown"
-}
+func buildVersion() string { return cmp.Or(version, release.Build()) }
 
 func newVersion() *cobra.Command {
 	asJSON := false

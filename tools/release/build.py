@@ -18,7 +18,7 @@ from pathlib import Path
 import licenses
 from archives import write_archive, write_checksums
 from platforms import PLATFORMS, PROGRAMS, Platform, Wheel
-from source import ROOT, commit_time, copy_tracked, has_changes, read_version
+from source import ROOT, build_version, commit_time, copy_tracked, has_changes, read_version
 from steps import ReleaseError, run
 
 OLDEST_PYTHON = (3, 11)
@@ -30,6 +30,7 @@ class Release:
 
     work: Path
     version: str
+    build_version: str
     time: int
 
     @property
@@ -69,7 +70,7 @@ class Release:
 
     def build_archive(self, platform: Platform) -> None:
         """Compiles a platform's executables, and packs them."""
-        programs, flags = self.programs(platform), f"-ldflags=-s -w -X main.version=v{self.version}"
+        programs, flags = self.programs(platform), f"-ldflags=-s -w -X main.version={self.build_version}"
         run("go", "build", flags, "-o", f"{programs}/", *PROGRAMS, cwd=self.source, env=platform.go_environment())
         files = [*programs.iterdir(), self.source / "LICENSE", self.source / licenses.NAME]
         write_archive(self.packages / f"mobula-{self.version}-{platform}.tar.gz", files, self.time)
@@ -129,7 +130,7 @@ def main() -> None:
     os.umask(0o022)  # Packages record the permissions of their files.
     dist = ROOT / "dist"
     with tempfile.TemporaryDirectory(prefix="mobula-release-") as work:
-        release = Release(Path(work), read_version(ROOT), commit_time(ROOT))
+        release = Release(Path(work), read_version(ROOT), build_version(ROOT), commit_time(ROOT))
         release.build()
         if dist.exists():
             shutil.rmtree(dist)

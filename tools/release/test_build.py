@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from archives import write_archive
 from licenses import read_licenses
-from source import ROOT, VERSIONS, read_version
-from steps import ReleaseError
+from source import ROOT, VERSIONS, build_version, copy_version, read_version
+from steps import ReleaseError, run
 
 
 @pytest.fixture
@@ -39,6 +39,37 @@ def test_a_version_that_python_and_npm_spell_differently_is_refused(versioned: P
         replace(versioned / name, read_version(ROOT), "99.0.0-rc.1")
     with pytest.raises(ReleaseError, match="three numbers"):
         read_version(versioned)
+
+
+def test_the_version_is_set_in_one_place(versioned: Path) -> None:
+    replace(versioned / "internal/version/version.go", read_version(ROOT), "99.0.0")
+    copy_version(versioned)
+    assert read_version(versioned) == "99.0.0"
+    for name in dict(VERSIONS):
+        assert (versioned / name).read_text().replace("99.0.0", read_version(ROOT)) == (ROOT / name).read_text()
+
+
+def test_different_sources_have_different_versions(tmp_path: Path) -> None:
+    root, release = tmp_path / "mobula", read_version(ROOT)
+    for name in ("tools/version.sh", "internal/version/version.go", "go.mod"):
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, root / name)
+
+    def commit(directory: Path) -> str:
+        for command in ("init", "add .", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -m test"):
+            run("git", *command.split(), cwd=directory)
+        return run("git", "rev-parse", "HEAD", cwd=directory)[:12]
+
+    def after_a_change() -> str:
+        replace(root / "internal/version/version.go", "package version", "\npackage version")
+        return build_version(root)
+
+    without_git = [build_version(root), after_a_change()]
+    commit(tmp_path)
+    assert build_version(root) == without_git[-1], "a repository around the sources is not theirs"
+    assert f"v{release}+{commit(root)}" == build_version(root)
+    versions = {*without_git, after_a_change(), after_a_change()}
+    assert len(versions) == 4 and all(version.startswith(f"v{release}+source.") for version in versions)
 
 
 def test_a_module_without_a_licence_is_refused(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from platforms import PLATFORMS, Platform
-from source import ROOT, read_version
+from source import ROOT, build_version, read_version
 from steps import run
 
 DIST = ROOT / "dist"
@@ -82,7 +82,7 @@ def test_a_linux_executable_prints_the_version(platform: Platform, tmp_path: Pat
     program.write_bytes(archive(platform)["mobula"])
     program.chmod(0o755)
     printed = json.loads(run(*emulator, program, "version", "--json", cwd=tmp_path))
-    assert (printed["version"], printed["platform"]) == (f"v{VERSION}", f"linux/{platform.arch}")
+    assert (printed["version"], printed["platform"]) == (build_version(ROOT), f"linux/{platform.arch}")
 
 
 @pytest.mark.parametrize("platform", LINUX, ids=str)

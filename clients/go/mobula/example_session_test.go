@@ -66,7 +66,7 @@ func ExampleWithWorkingDir() {
 }
 
 func ExampleVersion() {
-	fmt.Println(mobula.Version() != "unknown")
+	fmt.Println(strings.HasPrefix(mobula.Version(), "v"))
 	// Output:
 	// true
 }

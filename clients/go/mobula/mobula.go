@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -32,6 +31,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/snapshot"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/telemetry"
+	"github.com/mobula-dev/mobula/internal/version"
 )
 
 // InitOption changes how Init connects or starts a node.
@@ -351,23 +351,9 @@ func noNode(address string, err error) error {
 	return fmt.Errorf("no node runs at %s: start one with \"mobula up\", or name another by WithAddress or in MOBULA_ADDRESS: %w", address, err)
 }
 
-// Version returns the version of this library that the program was built with.
-func Version() string {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
-	}
-	const path = "github.com/mobula-dev/mobula"
-	if info.Main.Path == path {
-		return info.Main.Version
-	}
-	for _, m := range info.Deps {
-		if m.Path == path {
-			return m.Version
-		}
-	}
-	return "unknown"
-}
+// Version returns the version of this library in the program: a tag such as v0.2.0, or else the release and its commit, such as
+// v0.2.0+0123456789ab. If a replace directive names a directory, the commit is "unknown".
+func Version() string { return version.Build() }
 
 // hexID writes an id.
 func hexID(b []byte) string { return hex.EncodeToString(b) }

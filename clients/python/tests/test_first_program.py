@@ -160,3 +160,12 @@ except mobula.exceptions.WorkerStartError as e:
 """
     error = run(tmp_path, program, at_start=FAILS_IN.format(sabotage))
     assert re.search(r"Traceback \(most recent call last\):.*in outermost_frame.*LookupError: the cause", error, re.DOTALL), error
+
+
+def test_a_programs_own_node_has_the_version_of_its_binary(binary) -> None:
+    program = """
+import subprocess, sys, mobula
+subprocess.run([sys.argv[1], "list", "nodes", "--address", mobula.init(num_cpus=1).address_info["session_dir"]], check=True)
+"""
+    nodes = subprocess.check_output([sys.executable, "-c", program, binary], text=True, timeout=120)
+    assert subprocess.check_output([binary, "version"], text=True).split()[1] in nodes.split()

@@ -168,7 +168,7 @@ def test_source_distribution_builds_a_working_wheel(tmp_path: Path) -> None:
     binary = tmp_path / "installed" / "mobula" / "_bin" / "mobula"
     binary.chmod(0o755)
     said = subprocess.run([binary, "version"], capture_output=True, text=True, timeout=60)
-    assert said.stdout.startswith(f"mobula v{_version.__version__} ")
+    assert said.stdout.startswith(f"mobula v{_version.__version__}+source.")
 
 
 def test_command_is_the_binary(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ import type { Relay } from "./relay.js";
 import { ROLE_VARIABLES, ROLE_VERSION } from "./role.js";
 
 export const PROTOCOL_VERSION = 1;
-export const BUILD = "mobula 0.1.0 (TypeScript)";
+export const BUILD = "mobula 0.2.0 (TypeScript)";
 
 /** The connection to a node on which a session can be opened. */
 export interface Connection {
@@ -136,7 +136,6 @@ export async function startNode(
   const secret = randomBytes(32);
   const config = {
     Dir: directory,
-    Build: BUILD,
     CPUs: settings.numCpus,
     NoCPUs: settings.numCpus === 0,
     GPUs: settings.numGpus,

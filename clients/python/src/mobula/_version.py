@@ -1,3 +1,3 @@
-"""The version of this package; the build reads it from here, and importing it costs nothing."""
+"""The version of this package. `make generate` copies it from internal/version."""
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"

@@ -28,7 +28,6 @@ from mobula._program.cluster import NODE_NAME
 from mobula._program.node import NodeProcess, StartError, find_binary, start_node
 from mobula._program.settings import quantities, spilling
 from mobula._session.process import process as this_process
-from mobula._version import __version__
 
 if TYPE_CHECKING:
     import socket
@@ -308,7 +307,7 @@ def _settings(arguments: Mapping[str, Any]) -> dict[str, object]:
         labels[NODE_NAME] = arguments["node_name"]
     if arguments.get("metrics_export_port") is not None:
         settings["MetricsPort"] = int(arguments["metrics_export_port"])
-    return settings | {"Labels": {str(k): str(v) for k, v in labels.items()}, "Build": f"mobula {__version__} (Python)"}
+    return settings | {"Labels": {str(k): str(v) for k, v in labels.items()}}
 
 
 def _connected_to(node: ClusterNode) -> bool:

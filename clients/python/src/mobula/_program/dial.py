@@ -236,9 +236,8 @@ def _join(directory: str, hello: Any) -> socket.socket:
 def _start(settings: dict[str, object]) -> tuple[socket.socket, NodeProcess]:
     """Starts a node that stops with this process."""
     from mobula._program.node import StartError, find_binary, start_node
-    from mobula._version import __version__
 
     try:
-        return start_node(find_binary(), {**settings, "Build": f"mobula {__version__} (Python)"})
+        return start_node(find_binary(), settings)
     except StartError as e:
         raise RuntimeError(str(e)) from e
