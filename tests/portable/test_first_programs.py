@@ -14,6 +14,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = ROOT / "bin/portable/mobula"
+WITHOUT_LINUX = [ROOT / "tests/portable/without_linux.py"] if sys.platform == "linux" else []
 
 # Each program also passes a value that needs the object store.
 LARGE = {
@@ -30,7 +31,7 @@ if ((await mobula.get(add.remote(await mobula.put(data), data))) !== data + data
 
 def run(*command: str | Path, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
     env = os.environ | {"MOBULA_BINARY": str(BINARY), "MOBULA_PYTHON": sys.executable}
-    return subprocess.run([ROOT / "tests/portable/without_linux.py", *command], cwd=cwd, env=env, capture_output=True, text=True, timeout=300)
+    return subprocess.run([*WITHOUT_LINUX, *command], cwd=cwd, env=env, capture_output=True, text=True, timeout=300)
 
 
 @pytest.mark.parametrize(("language", "interpreter", "file"), [("python", sys.executable, "hello.py"), ("js", "node", "main.mjs")], ids=LARGE)
@@ -70,6 +71,7 @@ def test_doctor_says_that_a_node_serves_one_machine() -> None:
     assert "serves one machine" in " ".join(run(BINARY, "doctor").stdout.split())
 
 
+@pytest.mark.skipif(not WITHOUT_LINUX, reason="only Linux has features to hide")
 @pytest.mark.parametrize(
     ("code", "error"),
     [("open('/proc/self/maps')", "Permission"), ("os.listdir('/proc/1/fd')", "No such file"), ("os.waitid(0, 0, os.WEXITED)", "not implemented")],

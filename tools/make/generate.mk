@@ -20,8 +20,8 @@ dashboard: $(WEB)/node_modules/.built ## Build the dashboard's pages into servic
 .PHONY: docs
 docs: build .venv/built .venv-docs/dependencies ## Build the manual as a site in .site. A broken link fails the build.
 	@echo "==> mkdocs build"
-	@.venv-docs/bin/mkdocs build --strict
+	@.venv-docs/bin/mkdocs build --strict --config-file tools/docs/mkdocs.yml
 
 .PHONY: docs-serve
 docs-serve: build .venv/built .venv-docs/dependencies ## Serve the manual on this machine, and build it again when a page in docs/ changes.
-	@.venv-docs/bin/mkdocs serve
+	@.venv-docs/bin/mkdocs serve --config-file tools/docs/mkdocs.yml

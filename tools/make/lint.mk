@@ -15,8 +15,8 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 	@echo "==> golangci-lint"
 	@GOGC=300 GOMEMLIMIT=6GiB .bin/golangci-lint run --allow-parallel-runners ./...
 	@echo "==> buf lint, format, breaking"
-	@$(BUF) lint
-	@$(BUF) format -d --exit-code
+	@$(BUF) lint proto
+	@$(BUF) format -d --exit-code proto
 	@tools/buf-breaking.sh "$(PROTO_BASE)"
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
@@ -59,3 +59,12 @@ chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart
 	@echo "==> helm lint, pytest: the chart"
 	@helm lint --strict --quiet deploy/helm/mobula
 	@.venv/bin/python $(PYTEST) -p no:asyncio -p no:cacheprovider tests/chart
+
+.PHONY: workflow-lint
+workflow-lint: .bin/actionlint.built ## Check the workflows in .github.
+	@echo "==> actionlint"
+	@.bin/actionlint
+
+.PHONY: vulnerability-check
+vulnerability-check: ## Look up the Go dependencies in Go's database of vulnerabilities. VULNERABILITY_DB=URL names a mirror.
+	@go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(VULNERABILITY_DB:%=-db %) ./...

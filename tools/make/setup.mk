@@ -51,6 +51,10 @@ conda-program = tools/cached.sh $(1) '' \
 	elif ! command -v helm >/dev/null; then $(FAST_GO) tools/cached.sh helm '' \
 	  'GOBIN="$$PREFIX" go install -gcflags="all=-N -l -dwarf=false" -ldflags="-s -w" helm.sh/helm/v3/cmd/helm@v3.19.0'; fi
 
+.bin/actionlint.built:
+	@if command -v micromamba >/dev/null; then $(call conda-program,actionlint,actionlint=1.7.12); \
+	else tools/cached.sh actionlint '' 'GOBIN="$$PREFIX" go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12'; fi
+
 # This is the mobula program of an earlier commit.
 .bin/mobula-%.built:
 	@$(FAST_GO) tools/cached.sh mobula-$* '' 'mkdir "$$PREFIX/.source"; git archive $* | tar -x -C "$$PREFIX/.source"; \

@@ -42,7 +42,7 @@ def run(command: Sequence[str], environment: Mapping[str, str], log: Path, limit
         problem = "interrupted" if stop.is_set() else "timed out"
         os.killpg(child.pid, signal.SIGINT)
         _exits(child.pid, _CLEAN_UP_S, threading.Event())
-    with contextlib.suppress(ProcessLookupError):
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS refuses a signal to a group that has only zombies.
         os.killpg(child.pid, signal.SIGKILL)
     _, status, usage = os.wait4(child.pid, 0)
     child.returncode = os.waitstatus_to_exitcode(status)

@@ -82,7 +82,7 @@ def _say(text: str) -> None:
 def main() -> int:
     """Runs the command and returns its exit status."""
     parser = argparse.ArgumentParser(prog=".ci/run", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="STAGE", help="a stage, or one of the groups ci (the default), check and slow")
+    parser.add_argument("names", nargs="*", metavar="STAGE", help="a stage, or one of the groups ci (the default), check, slow and online")
     parser.add_argument("--list", action="store_true", help="list all stages, or the named ones, with their time limits")
     parser.add_argument("--strict-skips", action="store_true", help="fail on a skip that .ci/allowed-skips.toml does not list, as CI does")
     parser.add_argument("--output", type=Path, default=Path("bin/stages"), help="the directory for logs and reports (default: %(default)s)")

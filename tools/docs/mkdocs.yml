@@ -1,12 +1,13 @@
 # The site of the manual. `make docs` builds it into .site, and `make docs-serve` shows it while you write.
 site_name: Mobula
 site_description: A distributed runtime for Go, Python and TypeScript
-site_dir: .site
+docs_dir: ../../docs
+site_dir: ../../.site
 strict: true
 use_directory_urls: false # The pages can also be opened from disk, although the search needs a server.
 
 hooks:
-  - tools/docs/hooks.py
+  - hooks.py
 
 extra:
   # Links to source files lead below this address.
@@ -70,7 +71,7 @@ plugins:
   - mkdocstrings:
       handlers:
         python:
-          paths: [clients/python/src]
+          paths: [../../clients/python/src]
           options:
             allow_inspection: false # The source is read and never imported, so the libraries' dependencies are not needed.
             filters: ["!^_"]

@@ -1,0 +1,47 @@
+name: Slow stages
+
+on:
+  schedule:
+    - cron: 17 2 * * 6
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        run: .ci/run --list slow online | jq -Rnr '"stages=\([inputs | split(" ")[0]])"' >>"$GITHUB_OUTPUT"
+
+  stage:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.list.outputs.stages) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: golang:1.26-bookworm
+      options: --init --privileged --shm-size=8g # The tests create namespaces.
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # The tests build earlier versions.
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: .ci/run setup ${{ matrix.stage }}
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: logs-${{ matrix.stage }}
+          path: bin/stages
