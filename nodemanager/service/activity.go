@@ -106,7 +106,7 @@ func (ar *activityRecorder) function(t *template) *activity.Function {
 }
 
 func (ar *activityRecorder) attach(t *template) {
-	t.progress = ar.ledger.Open(t.job.id, t.job.started).Function(activity.Shorten(t.name, ar.limits.name), t.kind)
+	t.countIn(ar.ledger.Open(t.job.id, t.job.started).Function(activity.Shorten(t.name, ar.limits.name), t.kind))
 	if t.job.Ended() {
 		ar.onJobEnded(t.job)
 	}

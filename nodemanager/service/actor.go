@@ -8,6 +8,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
@@ -58,6 +59,12 @@ type actorLineage struct {
 	reconstruction.Actor
 	hasRecord bool // the actor has a lineage record
 }
+
+// recordAttempted notes the lineage record that was created for the actor. r is nil if none could be created.
+func (l *actorLineage) recordAttempted(r *ownertransfer.Record) { l.hasRecord = r != nil }
+
+// recordRevoked notes that no new owner will restart the actor from its lineage record.
+func (l *actorLineage) recordRevoked() { l.hasRecord = false }
 
 // actorOf returns the record of a lifecycle actor, or nil if a is nil.
 func actorOf(a *lifecycle.Actor) *actor {
@@ -113,4 +120,24 @@ func (a *actor) String() string { return a.Identity().String() }
 // Identity returns the actor as errors identify it.
 func (a *actor) Identity() errorreason.Actor {
 	return errorreason.Actor{ID: a.id, Class: a.tmpl.name, Name: a.name}
+}
+
+// leaveDeathToPeer keeps this node from reporting the actor's death to the control plane. Another node reports the
+// death, or creates the actor again.
+func (a *actor) leaveDeathToPeer() { a.deathRecordedByPeer = true }
+
+// noteKill notes a client's request to kill the actor. Only a request that forbids a restart counts.
+func (a *actor) noteKill(allowRestart bool) { a.killed = a.killed || !allowRestart }
+
+// noteHostLost notes whether the peer of a closed link, which hosted the actor, was drained or shut down.
+func (a *actor) noteHostLost(l *link) { a.drained = l.Spares(&a.Actor) }
+
+// takeCauseKind returns why the current incarnation has died. A drain explains only one death, and never the final one.
+func (a *actor) takeCauseKind(final bool) mobulav1.CauseKind {
+	drained := a.drained
+	a.drained = false
+	if drained && !final {
+		return mobulav1.CauseKind_CAUSE_KIND_DRAINED
+	}
+	return mobulav1.CauseKind_CAUSE_KIND_CRASHED
 }

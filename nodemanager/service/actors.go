@@ -132,9 +132,9 @@ func (ab *actorTable) create(t *task) {
 	if awaited {
 		defer ab.remoteActors.redirectCalls(before, a, o, routeLost())
 	} else if before != nil && before.State() != lifecycle.Dead {
-		a.route.previous, a.route.declined = before, before.route.declined
+		a.route.continueFrom(before)
 	}
-	a.tmpl.uses++
+	ab.templates.retain(a.tmpl)
 	if a.namespace == "" {
 		a.namespace = a.job.namespace
 	}
@@ -144,11 +144,7 @@ func (ab *actorTable) create(t *task) {
 		ab.dir.Retain(a.handle)
 	}
 	if a.Movable() { // Even without a restart left, the actor is restarted if its node is drained.
-		a.spec.raw, a.spec.refs, a.spec.args = t.raw, append([]*ownership.Object(nil), t.refs...), t.Args
-		for _, r := range a.spec.refs {
-			ab.dir.Retain(r)
-		}
-		a.takeCheckpoint()
+		ab.retainSpec(a, t)
 		ab.durable.checkSize(a)
 	}
 	switch {
@@ -175,7 +171,7 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 	} else if a == nil && handle != nil {
 		a = ab.remoteActors.add(aid, handle, t.tmpl.frame.GetClass())
 	} else if a != nil && a.route.previous != nil {
-		a = ab.callTarget(a, t.caller(m))
+		a = a.callTarget(ab.lifecycle, t.caller(m))
 	}
 	switch {
 	case handle == nil:
@@ -192,7 +188,7 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		ab.tasks.fail(t, unknownActor(aid))
 		return
 	case returnsToOwner(a, t, m):
-		t.extend().returned = true
+		t.markReturned()
 		ab.tasks.fail(t, callDecline())
 		return
 	}
@@ -228,14 +224,14 @@ func (ab *actorTable) remove(aid id.Actor, a *actor) {
 // handleDropped is called when no handle of an actor and no call to it is left.
 func (ab *actorTable) handleDropped(a *actor) {
 	if a != nil && a.route.previous != nil {
-		ab.dropPreviousRoute(a)
+		a.route.dropPrevious(ab.lifecycle)
 	}
 	switch {
 	case a == nil:
 		return
 	case a.route.alias != nil:
 		ab.remove(a.id, a.route.alias)
-		a.route.alias.route.aliases = without(a.route.alias.route.aliases, a)
+		a.leaveAliases()
 		ab.dir.Drop(a.route.alias.handle)
 		return
 	case a.State() == lifecycle.Dead:
@@ -278,25 +274,9 @@ func (ab *actorTable) restart(a *actor) {
 	if a.State() == lifecycle.Dead {
 		return
 	}
-	t := &task{
-		first: ownership.Object{ID: a.id.Object(0), CallSite: a.creation.first.CallSite}, tmpl: a.tmpl, from: a.creation.from,
-		submitted: ab.loop.now(), parent: a.creation.parent,
-	}
-	t.Init(&a.tmpl.lifecycle)
-	t.Sched.Record = t
-	t.raw, t.refs, t.Args = a.restartSpec()
-	for _, r := range t.refs {
-		ab.dir.Retain(r)
-	}
-	a.job.charge(len(t.raw))
-	a.job.count(t, 1)
-	a.tmpl.uses++
-	if l := t.from.link; l != nil {
-		l.take(a.tmpl)
-	}
+	t := ab.tasks.newRestart(a)
 	if f := a.route.fence; f != nil {
-		t.Await()
-		f.restarts = append(f.restarts, t)
+		f.delay(t)
 	}
 	ab.lifecycle.ScheduleRestart(&a.Actor, &t.Task, ab.loop.now())
 }
@@ -330,8 +310,8 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 		if f.name != nil { // The actor's node may be lost already, so no other node must restart the actor.
 			ab.durable.forget(aid)
 		}
-	} else if a != nil && m.GetNoRestart() {
-		a.killed = true
+	} else if a != nil {
+		a.noteKill(!m.GetNoRestart())
 	}
 	if ab.remoteActors.forwardKill(s, m, aid) || a == nil || a.State() == lifecycle.Dead {
 		return nil

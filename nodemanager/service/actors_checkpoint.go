@@ -75,7 +75,8 @@ func (ab *actorTable) keepCheckpoint(a *actor, o *ownership.Object) {
 		ab.durable.onFirstCheckpoint(a)
 	}
 	ab.dropCheckpoint(&a.checkpoint.saved)
-	a.checkpoint.saved, a.lineage.hasRecord = o, false
+	a.checkpoint.saved = o
+	a.lineage.recordRevoked()
 	ab.lineageRecords.revoke(a.job, a.handle.ID) // A new owner would restart the actor without the checkpoint.
 }
 
@@ -98,8 +99,13 @@ func (a *actor) restartSpec() (spec []byte, refs []*ownership.Object, args uint1
 	return spec, refs, a.spec.args + 1
 }
 
-// takeCheckpoint undoes restartSpec for an actor that ran on another node before: it moves the checkpoint out of the spec.
-func (a *actor) takeCheckpoint() {
+// retainSpec keeps the spec of the constructor t for restarts. If the actor ran on another node before, the spec may
+// contain a checkpoint. retainSpec then undoes restartSpec: it moves the checkpoint out of the spec.
+func (ab *actorTable) retainSpec(a *actor, t *task) {
+	a.spec.raw, a.spec.refs, a.spec.args = t.raw, append([]*ownership.Object(nil), t.refs...), t.Args
+	for _, r := range a.spec.refs {
+		ab.dir.Retain(r)
+	}
 	m := new(mobulav1.Submit)
 	if err := m.UnmarshalVT(a.spec.raw); err != nil {
 		panic("invariant: decode a spec that was decoded before: " + err.Error())

@@ -139,14 +139,11 @@ func (ab *actorTable) aliasTo(a, target *actor) {
 		return
 	}
 	warnOfOtherCode(ab.jobs, a.tmpl, target.found())
-	a.route.alias = target
+	a.becomeAliasOf(target)
 	if t.from.reconnection != nil { // The alias is valid only on this node.
 		ab.loop.send(t.from, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Alias: append(a.id[:], target.id[:]...)})
 	}
 	markShared(jobOf(target.handle), a.job, []*ownership.Object{target.handle})
-	if target.Remote() {
-		target.route.aliases = append(target.route.aliases, a)
-	}
 	ab.templates.release(a.tmpl)
 	ab.dir.Retain(target.handle)
 	ab.releaseHandle(a)

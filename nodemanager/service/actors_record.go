@@ -21,7 +21,7 @@ func (ab *actorTable) fenceDetached(a *actor, r *mobulav1.CommandResult) {
 	// A named actor is recorded before it is forwarded, so its record can be missing only long after its death.
 	forgotten := code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && a.tmpl.options.GetName() != ""
 	if l.session == nil && (ended || forgotten) || ended && a.job.transient() { // A dead owner's link may close a moment later.
-		a.deathRecordedByPeer = true
+		a.leaveDeathToPeer()
 		ab.end(a, a.Identity().OwnerDied(), true)
 	}
 }
@@ -29,7 +29,7 @@ func (ab *actorTable) fenceDetached(a *actor, r *mobulav1.CommandResult) {
 // reportDeath tells the control plane that an actor is permanently dead, unless another node decides that.
 func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	if a.declined(death) || ab.loop.closing() && a.ownerMayRestart() {
-		a.deathRecordedByPeer = true
+		a.leaveDeathToPeer()
 	}
 	if a.deathRecordedByPeer {
 		return
@@ -71,7 +71,7 @@ func (a *actor) lostItsOwner(death *mobulav1.ErrorValue) bool {
 
 // disown leaves an actor's record to its owner, which has replaced the actor or recorded its death. This node no longer lists the actor.
 func (ab *actorTable) disown(a *actor) {
-	a.deathRecordedByPeer = true
+	a.leaveDeathToPeer()
 	ab.dead = without(ab.dead, a)
 }
 
@@ -114,11 +114,7 @@ func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bo
 	if a.lineage.hasRecord && ab.jobs.presumedDead(a.job) || ab.loop.closing() && keepsDetached(ab.shared) && a.detached() {
 		return // A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
 	}
-	kind := mobulav1.CauseKind_CAUSE_KIND_CRASHED
-	if a.drained && !final {
-		kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED
-	}
-	a.drained = false
+	kind := a.takeCauseKind(final)
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{
 		ActorId: a.id[:], Incarnation: a.Incarnation(), NoRestart: final,
 		Cause: &mobulav1.Cause{Kind: kind, Message: cause.GetMessage(), Node: ab.nodeRef()},

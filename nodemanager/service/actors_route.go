@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
@@ -48,36 +47,26 @@ func (r *actorRoute) hasCallsOf(caller lifecycle.Caller) bool {
 }
 
 // callTarget returns the record on which to queue a call of an actor that has a previous route.
-func (ab *actorTable) callTarget(a *actor, caller lifecycle.Caller) *actor {
+func (a *actor) callTarget(machine *lifecycle.Machine, caller lifecycle.Caller) *actor {
 	if a.route.hasCallsOf(caller) {
 		return a.route.previous
 	}
 	if !a.route.usesPrevious() {
-		ab.dropPreviousRoute(a)
+		a.route.dropPrevious(machine)
 	}
 	return a
 }
 
-// declineIfOwn declines a peer's submission if it is a call that this node has forwarded, and reports whether it did.
-func (ab *actorTable) declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool {
-	if len(m.GetActorId()) != id.TaskSize {
+// noteCameBack marks the call with that id if it is in flight on the previous route, and reports whether it is.
+func (r *actorRoute) noteCameBack(tid id.Task) bool {
+	if r.previous == nil {
 		return false
 	}
-	a := ab.byID[id.Actor(m.GetActorId())]
-	if a == nil || a.route.previous == nil {
-		return false
-	}
-	for _, call := range a.route.previous.InFlight() {
-		t := taskBehind(call)
-		if t.id() != id.Task(m.GetTaskId()) {
-			continue
+	for _, call := range r.previous.InFlight() {
+		if t := taskBehind(call); t.id() == tid {
+			t.markCameBack()
+			return true
 		}
-		t.extend().cameBack = true
-		decline := errorvalue.Encode(callDecline())
-		for i := range results {
-			ab.answers.sendInOrder(s, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: i, Value: decline})
-		}
-		return true
 	}
 	return false
 }
@@ -101,36 +90,50 @@ func returnsToOwner(a *actor, t *task, m *mobulav1.Submit) bool {
 		slices.Contains(a.route.declined, t.caller(m))
 }
 
-// requeueTarget returns the actor at which this node must queue a declined call, or nil if the decline is meant for another node.
-func (ab *actorTable) requeueTarget(t *task) *actor {
-	a := ab.byID[t.actor().id]
-	if a != nil && (t.extras().cameBack || a.route.previous == t.actor() && !a.creation.forwardedHere()) {
-		return a
-	}
-	return nil
+// requeues reports whether this node must queue a declined call at the actor. Otherwise the decline is meant for
+// another node.
+func (a *actor) requeues(t *task) bool {
+	return t.extras().cameBack || a.route.previous == t.actor() && !a.creation.forwardedHere()
 }
 
-// passDecline notes that a declined call returns to the peer that has forwarded it. The call must be failed next.
-func (ab *actorTable) passDecline(t *task) {
-	t.extend().returned = true
-	if a, caller := ab.byID[t.actor().id], callerOf(&t.Task); a != nil && !slices.Contains(a.route.declined, caller) {
-		a.route.declined = append(a.route.declined, caller)
+// noteDecline notes that this node passes a decline on to a caller.
+func (r *actorRoute) noteDecline(caller lifecycle.Caller) {
+	if !slices.Contains(r.declined, caller) {
+		r.declined = append(r.declined, caller)
 	}
 }
 
-// dropPreviousRoute forgets a previous route that has no calls.
-func (ab *actorTable) dropPreviousRoute(a *actor) {
-	ab.lifecycle.RemoteActorReleased(&a.route.previous.Actor)
-	a.route.previous = nil
+// inheritDeclines takes over the declines of an earlier record of the same actor.
+func (r *actorRoute) inheritDeclines(earlier *actor) { r.declined = earlier.route.declined }
+
+// continueFrom makes the remote record through which this node has called the actor its previous route.
+func (r *actorRoute) continueFrom(remote *actor) {
+	r.previous = remote
+	r.inheritDeclines(remote)
 }
 
-// linkEnded moves the calls on previous routes over a closed link to their actors, if those actors are detached and so outlive the peer.
-func (ab *actorTable) linkEnded(l *link, cause *mobulav1.ErrorValue) {
-	for _, remote := range slices.Clone(l.Actors()) {
-		if a := ab.byID[actorOf(remote).id]; a != nil && a.route.previous == actorOf(remote) && a.detached() && a.State() != lifecycle.Dead {
-			ab.lifecycle.RerouteCalls(remote, &a.Actor, callerOf, cause, ab.loop.now())
-			ab.dropPreviousRoute(a)
-		}
+// dropPrevious forgets a previous route that has no calls.
+func (r *actorRoute) dropPrevious(machine *lifecycle.Machine) {
+	machine.RemoteActorReleased(&r.previous.Actor)
+	r.previous = nil
+}
+
+// becomeAliasOf makes the actor stand for target, which already has the name for which the actor asked.
+func (a *actor) becomeAliasOf(target *actor) {
+	a.route.alias = target
+	if target.Remote() {
+		target.route.aliases = append(target.route.aliases, a)
 	}
-	ab.loop.applyLifecycleEffects()
+}
+
+// leaveAliases removes an alias from the list of its target.
+func (a *actor) leaveAliases() { a.route.alias.route.aliases = without(a.route.alias.route.aliases, a) }
+
+// inheritRoute takes over the aliases and the declines of an earlier record of the same actor.
+func (a *actor) inheritRoute(earlier *actor) {
+	a.route.aliases = earlier.route.aliases
+	for _, other := range a.route.aliases {
+		other.route.alias = a
+	}
+	a.route.inheritDeclines(earlier)
 }

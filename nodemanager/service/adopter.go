@@ -106,11 +106,18 @@ func (r *reconnection) queueCall(aid id.Actor, t *task) *actor {
 	return x.placeholder
 }
 
+// unpause returns the paused frame, and forgets it.
+func (r *reconnection) unpause() *pausedFrame {
+	f := r.paused
+	r.paused = nil
+	return f
+}
+
 // nextFrame returns the paused frame, or else the next frame that has arrived.
 func (s *session) nextFrame() (kind mobulav1.FrameKind, payload []byte, ok bool, err error) {
 	if r := s.reconnection; r != nil && r.paused != nil {
-		kind, payload, r.paused = r.paused.kind, r.paused.payload, nil
-		return kind, payload, true, nil
+		f := r.unpause()
+		return f.kind, f.payload, true, nil
 	}
 	return s.conn.Next()
 }

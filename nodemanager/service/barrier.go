@@ -63,6 +63,16 @@ func (h *heldFrames) add(kind mobulav1.FrameKind, m wire.Message) {
 	h.bytes += len(payload)
 }
 
+// take removes the oldest n frames, and returns them.
+func (h *heldFrames) take(n int) []heldFrame {
+	taken := h.frames[:n]
+	h.frames = h.frames[n:]
+	for _, f := range taken {
+		h.bytes -= len(f.payload)
+	}
+	return taken
+}
+
 // hold makes the frames that are sent to a session from now on wait until all commands that are queued now have been committed.
 func (cb *commitBarrier) hold(s *session) {
 	switch {
@@ -89,12 +99,11 @@ func (cb *commitBarrier) sendCommitted(s *session) {
 				due = len(held.frames)
 			}
 			s.held = nil
-			for _, f := range held.frames[:due] {
+			for _, f := range held.take(due) {
 				cb.loop.send(s, f.kind, f.payload)
-				held.bytes -= len(f.payload)
 			}
 			if more {
-				held.frames, s.held = held.frames[due:], held
+				s.held = held
 			}
 			cb.answers.resume(s)
 		})

@@ -118,10 +118,8 @@ func (dg *detachedGroups) learn(group [16]byte, m *mobulav1.DetachedGroup) {
 func (dg *detachedGroups) reroute(group [16]byte) {
 	owner, known := dg.ownerOf(group)
 	for _, j := range dg.jobs.all() {
-		if _, uses := j.groups[string(group[:])]; uses && known {
-			if j.groups[string(group[:])] = owner; owner == dg.id {
-				delete(j.groups, string(group[:]))
-			}
+		if known {
+			j.groupMoved(group[:], owner, dg.id)
 		}
 		for _, t := range j.sortedTemplates() {
 			if (t.group == nil || t.group.partial && len(t.routing.targets) > 0) && string(t.options.GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId()) == string(group[:]) {

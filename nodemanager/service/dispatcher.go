@@ -155,7 +155,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	}
 	t.MarkSent()
 	s := w.session
-	t.Run = dp.running.add(t)
+	t.beginRun(dp.running.add(t))
 	slot := dp.running.slot(t.Run)
 	slot.sent, slot.lane = dp.loop.now(), lane
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
@@ -171,8 +171,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	if err := m.UnmarshalVTUnsafe(t.raw); err != nil {
 		panic("invariant: decode a spec that was decoded before: " + err.Error())
 	}
-	if !s.sent[t.tmpl.number] {
-		s.sent[t.tmpl.number] = true
+	if s.learnTemplate(t.tmpl) {
 		dp.loop.send(s, mobulav1.FrameKind_FRAME_KIND_TEMPLATE, t.tmpl.frame)
 	}
 	dp.workers.prestart(w.job, w.language)
@@ -181,7 +180,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	}
 	e := &dp.scratchExecute
 	resolved := e.Resolved[:0]
-	dp.running.slot(t.Run).argsPinned = true
+	dp.running.slot(t.Run).pinArgs()
 	*e = mobulav1.Execute{
 		Handle: t.Run, Lane: lane, Template: t.tmpl.number, TaskId: t.idBytes(), Attempt: t.Attempt(), Args: m.GetArgs(),
 		TimeoutNs: m.GetTimeoutNs(), Traceparent: m.GetTraceparent(), Tracestate: m.GetTracestate(), Baggage: m.GetBaggage(), Keywords: m.GetKeywords(),
@@ -249,7 +248,7 @@ func (dp *dispatcher) executeFailed(t *task, err error) {
 // takeBack releases the handle of a task that its worker has finished or given back.
 func (dp *dispatcher) takeBack(t *task) {
 	dp.releaseHandle(t, t.Run)
-	t.Run = 0
+	t.endRun()
 }
 
 // releaseHandle invalidates a task's handle and unpins the task's arguments.
@@ -272,8 +271,8 @@ func (dp *dispatcher) retainAbandoned(t *task, w *worker, number uint64) {
 		return
 	}
 	r := abandonedRefs{refs: t.refs}
-	if slot := dp.running.slot(number); slot.argsPinned {
-		slot.argsPinned, r.lent = false, t.refs[:t.Args]
+	if dp.running.slot(number).takePins() {
+		r.lent = t.refs[:t.Args]
 	}
 	w.abandonedRefs[number] = r
 	for _, o := range t.refs {
@@ -295,7 +294,7 @@ func (dp *dispatcher) onAbandonedDone(w *worker, number uint64, runNs int64) {
 func (dp *dispatcher) releaseAbandoned(w *worker, handle uint64) {
 	r := w.abandonedRefs[handle]
 	delete(w.abandonedRefs, handle)
-	delete(w.abandoned, handle)
+	w.forgetAbandoned(handle)
 	dp.storage.unpinArguments(r.lent)
 	for _, o := range r.refs {
 		dp.dir.Drop(o)

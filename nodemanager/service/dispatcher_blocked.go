@@ -40,11 +40,10 @@ func (dp *dispatcher) onWorkerFrame(s *session, kind mobulav1.FrameKind, payload
 		if err != nil {
 			return err
 		}
-		l := w.revoking[m.GetLane()]
+		l := w.endRevoke(m.GetLane())
 		if l == nil {
 			return &wire.ProtocolError{Reason: "return of tasks that were not asked back"}
 		}
-		delete(w.revoking, m.GetLane())
 		dp.lifecycle.Revoked(l, back, dp.loop.now())
 		dp.lifecycle.KillIfRetired(&w.Executor)
 		dp.loop.applyLifecycleEffects()
@@ -73,7 +72,7 @@ func (dp *dispatcher) onBlocked(w *worker, m *mobulav1.Blocked) error {
 	}
 	dp.explainer.watchLongWaits()
 	if t != nil && !t.Done() && len(m.GetAwaited()) > 0 {
-		t.extend().awaited = m.GetAwaited()
+		t.extend().noteAwaited(m.GetAwaited())
 		dp.explainer.reportDeadlock(t)
 	}
 	dp.lifecycle.KillIfRetired(&w.Executor)

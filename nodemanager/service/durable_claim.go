@@ -34,7 +34,15 @@ func (o *ownerlessActor) group() []byte {
 
 // decodeOwnerless decodes the spec of a durable actor.
 func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
-	m, o := new(mobulav1.DetachedActor), new(ownerlessActor)
+	o := new(ownerlessActor)
+	if err := o.decode(encoded); err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+func (o *ownerlessActor) decode(encoded []byte) error {
+	m := new(mobulav1.DetachedActor)
 	err := m.UnmarshalVT(encoded)
 	err = errors.Join(err, o.hello.UnmarshalVT(m.GetHello()), o.template.UnmarshalVT(m.GetTemplate()))
 	for _, put := range m.GetPuts() {
@@ -45,10 +53,23 @@ func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
 	}
 	borrowed, malformed := id.Objects(m.GetBorrowed())
 	if err := errors.Join(err, malformed); err != nil {
-		return nil, err
+		return err
 	}
 	o.submit, o.borrowed = m.GetSubmit(), slices.Collect(borrowed)
-	return o, nil
+	return nil
+}
+
+// separate removes the handles of actors from the puts, and the remaining puts from the borrowed objects.
+func (o *ownerlessActor) separate(handles map[id.Object]*mobulav1.ActorRecord) {
+	o.puts = slices.DeleteFunc(o.puts, func(p *mobulav1.Put) bool { return handles[id.Object(p.GetObjectId())] != nil })
+	for _, p := range o.puts {
+		o.borrowed = slices.DeleteFunc(o.borrowed, func(oid id.Object) bool { return oid == id.Object(p.GetObjectId()) })
+	}
+}
+
+// spareRestarts adds to the spec how many of the actor's restarts do not count against its limit.
+func (o *ownerlessActor) spareRestarts(count uint32) {
+	o.submit = appendToSpec(o.submit, &mobulav1.Submit{Spared: count})
 }
 
 // claimAllOwnerless claims the detached groups and the durable actors that have lost their node. It tries again until the control plane
@@ -122,10 +143,7 @@ func (da *durableActors) separateHandles(ctx context.Context, o *ownerlessActor)
 	if err != nil {
 		return err
 	}
-	o.puts = slices.DeleteFunc(o.puts, func(p *mobulav1.Put) bool { return handles[id.Object(p.GetObjectId())] != nil })
-	for _, p := range o.puts {
-		o.borrowed = slices.DeleteFunc(o.borrowed, func(oid id.Object) bool { return oid == id.Object(p.GetObjectId()) })
-	}
+	o.separate(handles)
 	return nil
 }
 
@@ -151,7 +169,7 @@ func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord, 
 		switch code := r.GetCode(); {
 		case da.loop.closing():
 		case code == mobulav1.ResultCode_RESULT_CODE_OK:
-			o.submit = appendToSpec(o.submit, &mobulav1.Submit{Spared: max(r.GetSpared(), record.GetSpared())})
+			o.spareRestarts(max(r.GetSpared(), record.GetSpared()))
 			da.restartOwnerless(o, j, aid, r.GetIncarnation(), &mobulav1.ErrorValue{
 				Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: record.GetCause().GetMessage(), Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 			})

@@ -91,7 +91,7 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 		n.workers.stop(e.Worker)
 	case scheduler.Revoke:
 		if w, ok := e.Lane.Worker().Record.(*worker); ok {
-			w.revoking[e.Lane.Number()] = e.Lane
+			w.beginRevoke(e.Lane)
 			n.loop.sendAndSignal(w, mobulav1.FrameKind_FRAME_KIND_REVOKE, &mobulav1.Revoke{Lane: e.Lane.Number()})
 		}
 	case scheduler.Spillback:

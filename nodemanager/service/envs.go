@@ -103,10 +103,7 @@ func (eb *envBuilder) get(j *job, key string) *environment {
 		return nil
 	}
 	e := &environment{job: j, key: key, runtime: r, fetchOnly: !python && !npm}
-	if j.workers.environments == nil {
-		j.workers.environments = make(map[string]*environment)
-	}
-	j.workers.environments[key] = e
+	j.addEnvironment(e)
 	return e
 }
 

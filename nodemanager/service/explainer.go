@@ -157,7 +157,7 @@ func (ex *explainer) onQuery(ctx context.Context, s *session, q *mobulav1.Explai
 			r.Error = unknownObject(oid)
 			return
 		}
-		e.Lines = []string{ex.explainInFull(o)}
+		e.line(0, "%s", ex.explainInFull(o))
 		if l := ex.producingPeer(o); l != nil {
 			e.referTo(0, l.node, oid[:])
 		}

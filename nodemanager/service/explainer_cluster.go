@@ -58,13 +58,12 @@ func (ex *explainer) runSearch(blocked []*task, roots []id.Task) {
 func (ex *explainer) noteClusterDeadlock(t *task, cycle []*mobulav1.ExplanationStep) {
 	x := t.extend()
 	if !activity.SpansNodes(cycle) {
-		x.clusterDeadlock = nil
+		x.clearClusterDeadlock()
 		return
 	}
-	if x.clusterDeadlock == nil {
+	if x.enterClusterDeadlock(&mobulav1.Deadlock{JobId: bytes.Clone(t.tmpl.job.id[:]), Cycle: cycle}) {
 		ex.jobs.warn(t.tmpl.job, activity.DescribeSteps(cycle)...)
 	}
-	x.clusterDeadlock = &mobulav1.Deadlock{JobId: bytes.Clone(t.tmpl.job.id[:]), Cycle: cycle}
 }
 
 // waitGraph returns this node's part of the graph that begins at some tasks. The caller must not hold the lock.

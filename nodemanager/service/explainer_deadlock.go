@@ -53,9 +53,9 @@ func (ex *explainer) checkLongWaits() {
 		}
 		ex.watchLongWaits()
 		x := t.extend()
-		x.waitTicks++
+		k := x.countWaitTick()
 		// A Go client reports what a task waits for once the wait is long. Until then, the task is skipped.
-		if k := x.waitTicks; k >= longWaitTicks && k&(k-1) == 0 && (x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
+		if k >= longWaitTicks && k&(k-1) == 0 && (x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
 			ex.reportDeadlock(t)
 			due = append(due, t)
 		}
@@ -66,10 +66,30 @@ func (ex *explainer) checkLongWaits() {
 // clearWait forgets how long a task has waited.
 func (t *task) clearWait() {
 	if t.Extra != nil {
-		x := t.extend()
-		x.waitTicks, x.awaited, x.clusterDeadlock = 0, nil, nil
+		t.extend().clearWait()
 	}
 }
+
+func (x *extras) clearWait() { x.waitTicks, x.awaited, x.clusterDeadlock = 0, nil, nil }
+
+// noteAwaited records the objects for which the task is blocked.
+func (x *extras) noteAwaited(awaited []*mobulav1.Awaited) { x.awaited = awaited }
+
+// countWaitTick counts a tick during which the task was blocked, and returns the number of such ticks.
+func (x *extras) countWaitTick() int {
+	x.waitTicks++
+	return x.waitTicks
+}
+
+// enterClusterDeadlock records the task's deadlock through several nodes, and reports whether the task had none before.
+func (x *extras) enterClusterDeadlock(d *mobulav1.Deadlock) bool {
+	first := x.clusterDeadlock == nil
+	x.clusterDeadlock = d
+	return first
+}
+
+// clearClusterDeadlock notes that the task is in no deadlock through several nodes.
+func (x *extras) clearClusterDeadlock() { x.clusterDeadlock = nil }
 
 // reportDeadlock warns the driver if the task is in a deadlock or waits for one, unless that deadlock was reported before.
 func (ex *explainer) reportDeadlock(t *task) {
@@ -120,14 +140,7 @@ func (ex *explainer) describeDeadlock(cycle []*task) []string {
 func (ex *explainer) findDeadlock(t *task, exact bool) []*task {
 	s := ex.newSearch(exact)
 	s.build(t)
-	for changed := true; changed; {
-		changed = false
-		for _, x := range slices.Backward(s.order) { // a task is usually found after the tasks that wait for it
-			if w := s.found[x]; !w.live && w.canProceed(s.found) {
-				w.live, changed = true, true
-			}
-		}
-	}
+	s.markLive()
 	if s.found[t].live {
 		return nil
 	}
@@ -192,6 +205,18 @@ func (ex *explainer) borrowed(o *ownership.Object) *remoteObject { return ex.rem
 
 func (ex *explainer) newSearch(exact bool) *deadlockSearch {
 	return &deadlockSearch{explainer: ex, exact: exact, found: make(map[*task]*waiting), awaited: make(map[ownership.Session][]*ownership.Object)}
+}
+
+// markLive marks all tasks of the graph that can proceed.
+func (s *deadlockSearch) markLive() {
+	for changed := true; changed; {
+		changed = false
+		for _, x := range slices.Backward(s.order) { // a task is usually found after the tasks that wait for it
+			if w := s.found[x]; !w.live && w.canProceed(s.found) {
+				w.live, changed = true, true
+			}
+		}
+	}
 }
 
 // build adds a task to the graph, and then all tasks that it waits for, directly or indirectly.

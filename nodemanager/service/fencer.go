@@ -91,6 +91,19 @@ func (fe *fencer) nodeLost(l *link) {
 	}
 }
 
+// delay makes the constructor of a restart wait for the fence.
+func (f *linkFence) delay(t *task) {
+	t.Await()
+	f.restarts = append(f.restarts, t)
+}
+
+// takeRestarts returns the constructors that have waited for the fence, and forgets them.
+func (f *linkFence) takeRestarts() []*task {
+	restarts := f.restarts
+	f.restarts = nil
+	return restarts
+}
+
 // begin returns the fence of a closed link, and starts it if necessary. It returns nil if the link cannot be fenced.
 func (fe *fencer) begin(l *link) *linkFence {
 	if l.fence != nil || !l.fenceable || fe.loop.closing() {
@@ -110,10 +123,10 @@ func (fe *fencer) begin(l *link) *linkFence {
 			for _, a := range f.actors {
 				a.route.fence = nil
 			}
-			for _, t := range f.restarts {
+			for _, t := range f.takeRestarts() {
 				fe.lifecycle.ArgResolved(&t.Task, false, fe.loop.now())
 			}
-			f.actors, f.restarts = nil, nil
+			f.actors = nil
 			fe.loop.applyLifecycleEffects()
 		})
 	})

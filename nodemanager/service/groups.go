@@ -288,7 +288,7 @@ func (pg *placementGroups) remove(p *placementGroup) {
 	for _, j := range pg.jobs.all() {
 		for _, t := range j.templates.byKey {
 			if t.group == p {
-				t.refused = refused // Later submissions fail with this error.
+				t.refuse(refused)
 			}
 		}
 	}

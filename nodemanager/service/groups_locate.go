@@ -29,17 +29,18 @@ func (pg *placementGroups) locate(t *template, j *job, spec *scheduler.Spec, g *
 		j.setGroupOwner(group, p.from.node)
 	case !detached || p != nil && (!p.partial || t.routing.fromPeer):
 	case owner == pg.id:
-		t.routing.undecided, spec.UnmetConstraint = true, "its placement group is changing its owner"
+		t.routing.postpone(spec, "its placement group is changing its owner")
 		return nil
 	default:
 		j.setGroupOwner(group, owner)
 	}
 	if owner, ok := pg.decidingPeer(t, p, g, spec.Shape); ok {
-		t.routing.targets, spec.UnmetConstraint = []id.Node{owner}, "its placement group bundle is on another node"
+		t.routing.targetOnly(owner)
+		spec.UnmetConstraint = "its placement group bundle is on another node"
 		return nil
 	}
 	if pg.cfg.Network != nil && t.mustSearch(p, group) {
-		t.routing.undecided, spec.UnmetConstraint = true, "the node looks for its placement group"
+		t.routing.postpone(spec, "the node looks for its placement group")
 		pg.searchOwnerFor(t, group)
 		return nil
 	}
@@ -86,7 +87,7 @@ func (pg *placementGroups) locateIn(t *template, spec *scheduler.Spec, p *placem
 		if !detached {
 			owner = p.from.node
 		}
-		t.routing.targets = []id.Node{owner}
+		t.routing.targetOnly(owner)
 	}
 	spec.Pool, spec.Bundle = p.pool, bundle
 	return nil

@@ -25,6 +25,15 @@ func groupKey(namespace, name string) string {
 	return hex.EncodeToString(sum[:])
 }
 
+// groupMoved records the new owner of a group, if the job knows the previous owner. self is this node.
+func (j *job) groupMoved(group []byte, owner, self id.Node) {
+	if owner == self {
+		delete(j.groups, string(group))
+	} else if _, uses := j.groups[string(group)]; uses {
+		j.groups[string(group)] = owner
+	}
+}
+
 // setGroupOwner records which node owns a group. If the job already knows placementsMax owners, it forgets an arbitrary one.
 func (j *job) setGroupOwner(group []byte, node id.Node) {
 	if j.groups == nil {

@@ -277,7 +277,7 @@ func (pg *placementGroups) onNodesChanged(p *placementGroup) {
 func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) {
 	s := p.multiNode
 	if !s.Usable() {
-		t.routing.undecided, spec.UnmetConstraint = true, "its placement group waits for resources"
+		t.routing.postpone(spec, "its placement group waits for resources")
 		return
 	}
 	usable, err := pg.poolOf(p.usableBundles(bundle))
@@ -290,8 +290,8 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 			here = here || fitsBundle(p.pool, i, spec.Shape) && t.selects(pg.labels)
 		case s.links[node] != nil && !t.selects(s.links[node].labels):
 		case err == nil && !fitsBundle(usable, i-max(bundle, 0), spec.Shape):
-		case !slices.Contains(t.routing.targets, node):
-			t.routing.targets = append(t.routing.targets, node)
+		default:
+			t.routing.addTarget(node)
 		}
 	}
 	if here {
@@ -299,7 +299,9 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 		return
 	}
 	spec.UnmetConstraint = "its placement group bundle is on another node"
-	t.routing.undecided = len(t.routing.targets) == 0 // The bundle's node is lost, and no new node is chosen yet.
+	if len(t.routing.targets) == 0 { // The bundle's node is lost, and no new node is chosen yet.
+		t.routing.postpone(spec, spec.UnmetConstraint)
+	}
 }
 
 // usableBundles returns the bundle with that index, or all bundles for -1.

@@ -196,3 +196,65 @@ func (j *job) notServed(t *template) string {
 func (j *job) sortedTemplates() []*template {
 	return slices.SortedFunc(maps.Values(j.templates.byKey), func(a, b *template) int { return cmp.Compare(a.number, b.number) })
 }
+
+// attachDriver gives a new job its driver on this node, and the driver's executable if it has sent one.
+func (j *job) attachDriver(s *session, executable *os.File) {
+	j.driver, j.code.executable = s, executable
+}
+
+// useRemoteProgram gives a new job the executable of a driver on another node, if that driver has one.
+func (j *job) useRemoteProgram(executable *os.File) {
+	j.code.executable, j.workers.host.away = executable, true
+}
+
+// reachDriverOver makes l the driver link. s is the session of that link.
+func (j *job) reachDriverOver(l *link, s *session) { j.driverLink, j.driver = l, s }
+
+// replaceDriverLink makes an open link to the driver's node the driver link.
+func (j *job) replaceDriverLink(l *link) {
+	j.changeNewOwner(l.node)
+	j.reachDriverOver(l, l.session)
+	j.lineage.direct = nil
+}
+
+// sendRefsDirectly notes that refs are sent to the driver's node over l.
+func (j *job) sendRefsDirectly(l *link) {
+	j.changeNewOwner(l.node)
+	j.lineage.direct = l
+}
+
+// changeNewOwner marks the lineage records as unwritten if they were written for a different new owner.
+func (j *job) changeNewOwner(node id.Node) {
+	if j.newOwnerLink().node != node {
+		j.lineage.records.MarkUnwritten()
+	}
+}
+
+// learnDriverNode records the driver's node, as a peer has named it.
+func (j *job) learnDriverNode(node driverNode) { j.driverNode = node }
+
+// detachDriver notes that the driver has exited or cannot be reached.
+func (j *job) detachDriver() { j.driver, j.driverNode = nil, driverNode{} }
+
+// addEnvironment registers a runtime environment that must be set up.
+func (j *job) addEnvironment(e *environment) {
+	if j.workers.environments == nil {
+		j.workers.environments = make(map[string]*environment)
+	}
+	j.workers.environments[e.key] = e
+}
+
+// shrink frees the larger parts of a job that has ended. The records of finished tasks, exited workers and dead actors
+// still refer to the job, but do not need those parts.
+func (j *job) shrink() {
+	j.code.functions, j.code.schemas.names, j.workers.env, j.workers.environments, j.groups, j.warned = nil, nil, nil, nil, nil, nil
+}
+
+// countGrant counts a request or a pull that has got room in the object store.
+func (p *jobProgress) countGrant() { p.grants++ }
+
+// notePeerAtLimit notes that a peer has asked for capacity while the node was at its limit on workers.
+func (w *jobWorkers) notePeerAtLimit() { w.peerWaits = true }
+
+// forgetWaitingPeers begins the next interval of limitWarner. A peer that still waits asks again.
+func (w *jobWorkers) forgetWaitingPeers() { w.peerWaits = false }

@@ -70,7 +70,7 @@ func (jt *jobTable) driverGone(j *job, cause error) {
 	if j.driverLink == nil {
 		jt.recordEnd(j, cause)
 	}
-	j.driver, j.driverNode = nil, driverNode{}
+	j.detachDriver()
 	jt.lifecycle.DriverGone(&j.Job)
 	jt.loop.applyLifecycleEffects()
 }
@@ -117,8 +117,7 @@ func (jt *jobTable) remove(j *job) {
 	for _, f := range j.code.shipped.programs {
 		_ = f.Close() // The file was only read.
 	}
-	// The records of finished tasks, exited workers and dead actors still refer to the job, but do not need its larger parts.
-	j.code.functions, j.code.schemas.names, j.workers.env, j.workers.environments, j.groups, j.warned = nil, nil, nil, nil, nil, nil
+	j.shrink()
 	if jt.artifacts.Release(j.id) {
 		jt.loop.goBackground(jt.artifacts.Sweep)
 	}
@@ -182,7 +181,7 @@ func (jt *jobTable) createRemote(h *mobulav1.Hello, executable *os.File) (*job, 
 	if err != nil {
 		return nil, err
 	}
-	j.code.executable, j.workers.host.away = executable, true
+	j.useRemoteProgram(executable)
 	if !workdir.Usable(j.workers.dir) {
 		j.workers.dir = ""
 	}

@@ -43,7 +43,7 @@ func (jt *jobTable) replenish(s *session) {
 		return
 	}
 	f.starved = false
-	f.grantedBytes, f.grantedCount = f.receivedBytes+creditWindow, f.receivedCount+frames
+	f.grant(frames)
 	f.ackedSequence = s.sequence
 	jt.loop.send(s, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{
 		Acked: f.ackedSequence, Bytes: f.grantedBytes, Count: f.grantedCount, Overflowing: s.job.budget.overflowing > 0,
@@ -63,7 +63,7 @@ func (s *session) spend(size int) error {
 
 // onCredit receives a client's credit for pushed results.
 func (jt *jobTable) onCredit(s *session, c *mobulav1.Credit) error {
-	s.flow.mayPushBytes = max(s.flow.mayPushBytes, c.GetBytes())
+	s.raisePushCredit(c.GetBytes())
 	return nil
 }
 

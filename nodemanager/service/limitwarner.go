@@ -76,7 +76,7 @@ func (lw *limitWarner) run() {
 func (lw *limitWarner) check() {
 	found := lw.find()
 	for j := range lw.jobs.values() {
-		j.workers.peerWaits = false
+		j.workers.forgetWaitingPeers()
 	}
 	for w, sample := range lw.waits {
 		if progress, waits := found[w]; w.job.Ended() || sample.checks < waitChecks && (!waits || progress != sample.progress) {

@@ -42,14 +42,11 @@ func (lr *lineageRecords) persist(l *link, refs []*ownership.Object) {
 	if j.driverLink == nil {
 		return
 	}
-	if previous := j.newOwnerLink(); l != previous {
+	if l != j.newOwnerLink() {
 		if l.node != j.driverNode.node {
 			return
 		}
-		if previous.node != l.node {
-			j.lineage.records.MarkUnwritten()
-		}
-		j.lineage.direct = l
+		j.sendRefsDirectly(l)
 	}
 	written := false
 	for _, o := range refs {
@@ -118,7 +115,7 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 		// owner would not have the checkpoint.
 		if a := t.actor(); a != nil && !t.forwardedHere() && a.State() != lifecycle.Dead && a.MayRestart() && !a.OutlivesDriver() && a.checkpoint.saved == nil {
 			r = lr.addTaskRecord(o.ID, t.tmpl, a.spec.raw, a.spec.refs, depth)
-			a.lineage.hasRecord = r != nil
+			a.lineage.recordAttempted(r)
 		}
 	case v != nil && !v.Stored && v.Size <= valueMax && !lr.overflow.onDisk(v):
 		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: lr.overflow.encoded(o)}, nil, v.Refs, depth)

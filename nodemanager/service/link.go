@@ -3,6 +3,7 @@ package service
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"net"
@@ -65,6 +66,46 @@ func newLink(node id.Node, j *job) *link {
 	return &link{node: node, job: j, opened: make(chan struct{}), queries: sentQueries{waiting: make(map[uint64]chan *mobulav1.Reply)}}
 }
 
+// prepareDial prepares a link that this node opens. hint is as for init.
+func (l *link) prepareDial(address string, hint uint32) {
+	l.address = address
+	l.init(l, hint)
+}
+
+// chooseID gives a link that this node opens the id by which it can be fenced.
+func (l *link) chooseID() {
+	l.id = make([]byte, linkIDSize)
+	_, _ = rand.Read(l.id) // Read never returns an error.
+}
+
+// onWelcome records what the peer supports, and its first credit, for a link that this node opens.
+func (l *link) onWelcome(w *mobulav1.Welcome) {
+	l.fenceable, l.locates, l.timeOptions = w.GetFences(), w.GetLocates(), w.GetTimeOptions()
+	l.raiseCredit(w.GetCreditBytes(), w.GetCreditCount())
+}
+
+// onHello prepares a link that the peer opens. answersFences says whether this node answers fences.
+func (l *link) onHello(h *mobulav1.Hello, answersFences bool) {
+	l.address, l.locates, l.timeOptions = h.GetAddress(), h.GetLocates(), h.GetTimeOptions()
+	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == linkIDSize && answersFences
+	l.toDriver = driverNodeOf(h).node == l.node
+	l.init(l, 0)
+	l.raiseCredit(creditWindow, creditCount)
+}
+
+// onOpened gives the link its session and its job.
+func (l *link) onOpened(s *session, j *job) { l.session, l.job = s, j }
+
+// onClosed separates the link from its session, and removes it from its job.
+func (l *link) onClosed() {
+	l.job.unlink(l)
+	l.job.noteClosed(l)
+	l.session = nil
+}
+
+// noteBorrowedRef notes that the peer has sent a ref to an object that this node does not own.
+func (l *link) noteBorrowedRef() { l.gaveRefs = true }
+
 // name identifies the peer in messages.
 func (l *link) name() string { return fmt.Sprintf("node %v", l.node) }
 
@@ -115,6 +156,12 @@ func (l *link) closedByPeer(h *mobulav1.Hello) bool {
 	}
 	return false
 }
+
+// forgetClosed forgets the closed links to a node that has been told of them, or that is dead.
+func (j *job) forgetClosed(node id.Node) { delete(j.spillback.closedLinks, node) }
+
+// addLink adds a link to the job.
+func (j *job) addLink(l *link) { j.links = append(j.links, l) }
 
 // unlink removes a link from the job.
 func (j *job) unlink(l *link) { j.links = without(j.links, l) }
@@ -175,13 +222,7 @@ func (x *forwarding) tasks() []*lifecycle.Task {
 func (x *forwarding) occupy(actor *template) {
 	holds := actor.class != nil && !actor.class.Spec().Shape.Empty()
 	for t, p := range x.capacity {
-		p.offer.Limit = 0
-		switch {
-		case t == actor && p.total > 0:
-			p.total--
-		case holds:
-			p.total = 0
-		}
+		p.occupy(t == actor, holds)
 	}
 }
 
@@ -198,3 +239,80 @@ func (x *forwarding) give(t *template) {
 		o.taken--
 	}
 }
+
+// raiseCredit applies credit from the peer. Credit is a total, so it never decreases.
+func (x *forwarding) raiseCredit(size, count uint64) {
+	x.mayBytes, x.mayCount = max(x.mayBytes, size), max(x.mayCount, count)
+}
+
+// addForwarded gives a task the next sequence number, under which its results are expected.
+func (x *forwarding) addForwarded(t *task, now int64) {
+	x.sequence++
+	t.beginRun(x.sequence)
+	x.forwarded[t.Run] = &forwardedTask{id: t.id(), task: t, left: int(t.tmpl.returns), sent: now, stream: t.Stream() != nil}
+}
+
+// countResult counts a result of a forwarded task, and forgets the task after its last result.
+func (x *forwarding) countResult(sequence uint64, e *forwardedTask) {
+	if e.left--; e.left == 0 {
+		delete(x.forwarded, sequence)
+	}
+}
+
+// dropForwarded forgets the tasks of a lost peer, and drops the holds on the arguments of the abandoned tasks.
+func (x *forwarding) dropForwarded(dir *ownership.Directory) {
+	for _, e := range x.forwarded {
+		for _, o := range e.refs {
+			dir.Drop(o)
+		}
+	}
+	clear(x.forwarded)
+}
+
+// assignNumber chooses the number under which the peer will know a template.
+func (x *forwarding) assignNumber(t *template) uint32 {
+	number := uint32(len(x.numbers) + len(x.freeNumbers) + 1)
+	if last := len(x.freeNumbers) - 1; last >= 0 {
+		number, x.freeNumbers = x.freeNumbers[last], x.freeNumbers[:last]
+	}
+	x.numbers[t] = number
+	return number
+}
+
+// forgetTemplate forgets a freed template. It returns the number under which the peer knows the template, or 0.
+func (x *forwarding) forgetTemplate(t *template) uint32 {
+	delete(x.capacity, t)
+	number := x.numbers[t]
+	if number != 0 {
+		delete(x.numbers, t)
+		x.freeNumbers = append(x.freeNumbers, number)
+	}
+	return number
+}
+
+// trackCapacity starts to track the peer's capacity for a template. assumed is the capacity until the first report.
+func (x *forwarding) trackCapacity(t *template, assumed uint32) *remoteCapacity {
+	p := &remoteCapacity{total: assumed, concurrent: assumed, asked: true} // The peer answers a new template with a report.
+	x.capacity[t] = p
+	return p
+}
+
+// useCapacity records that a task uses the capacity of the peer.
+func (x *forwarding) useCapacity(t *template) { x.capacity[t].taken++ }
+
+// freeCapacity reverses useCapacity.
+func (x *forwarding) freeCapacity(t *template) {
+	if p := x.capacity[t]; p != nil && p.taken > 0 {
+		p.taken--
+	}
+}
+
+// beginOffer starts to track this node's reports for a template that the peer has registered under a number.
+func (x *forwarding) beginOffer(t *template, number uint32) {
+	if x.offered[t] == nil {
+		x.offered[t] = &offeredCapacity{number: number}
+	}
+}
+
+// endOffer reverses beginOffer.
+func (x *forwarding) endOffer(t *template) { delete(x.offered, t) }

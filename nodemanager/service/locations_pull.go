@@ -85,7 +85,7 @@ func (lt *locationTracker) run(ctx context.Context, t *trackedValue, p *pull) {
 	lt.loop.locked(func() {
 		lt.progress.at = lt.loop.now()
 		if j := jobOf(t.object); j != nil {
-			j.budget.progress.grants++
+			j.budget.progress.countGrant()
 		}
 		if lt.filling++; t.pull == p {
 			lt.apply(t, t.state.Pull())

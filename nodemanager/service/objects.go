@@ -225,7 +225,7 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 				return danglingRefValue(oid, r), nil
 			}
 			if _, ok := o.Producer.(*borrowedObject); ok && s.link != nil {
-				s.link.gaveRefs = true
+				s.link.noteBorrowedRef()
 			}
 			v.Refs = append(v.Refs, o)
 		}

@@ -67,7 +67,8 @@ func (h *oomHost) Kill(wid id.Worker, reason string) bool {
 	if w == nil || w.killed != "" {
 		return false
 	}
-	w.killed, w.oomKilled = reason, true
+	w.noteKilled(reason)
+	w.oomKilled = true
 	h.sched.Retire(w.sched, h.loop.now())
 	if err := h.workers.killProcess(wid, workerpool.CauseMemory); err != nil {
 		h.log.Error("cannot kill a worker", "pid", w.pid(), "error", err)

@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -62,14 +61,12 @@ var errNoWelcome = errors.New("the node has not answered")
 // capacity.
 func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
 	l := newLink(node, j)
-	l.address = address
-	l.init(l, hint)
-	j.links = append(j.links, l)
+	l.prepareDial(address, hint)
+	j.addLink(l)
 	hello := pl.describeJob(j)
-	describeDriverNode(hello, l, driverNode{pl.id, pl.cfg.NetworkAddress})
+	l.describeDriverNode(hello, driverNode{pl.id, pl.cfg.NetworkAddress})
 	if pl.cfg.HeartbeatInterval > 0 {
-		l.id = make([]byte, linkIDSize)
-		_, _ = rand.Read(l.id) // Read never returns an error.
+		l.chooseID()
 		hello.LinkId, hello.ClosedLinkIds = l.id, j.spillback.closedLinks[node]
 	}
 	opened := pl.loop.goBackground(func() {
@@ -100,6 +97,9 @@ func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) 
 	}
 	return l
 }
+
+// forgetRefusals lets the job try the peers again that have refused it.
+func (j *job) forgetRefusals() { clear(j.spillback.selection.refusedJob) }
 
 // noteRefusal records whether a peer has refused a link because it can never start the job's workers. err is the result of the attempt.
 func (j *job) noteRefusal(node id.Node, err error) {
@@ -182,13 +182,11 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 		_ = conn.Close() // No work has been sent, so an error does not matter.
 		return nil, errShutdown
 	}
-	l.fenceable = w.GetFences() // The callers of linkTo read it without the lock, as soon as attach has opened the link.
+	l.onWelcome(w) // The callers of linkTo read the link without the lock, as soon as attach has opened it.
 	pl.attach(s, l, l.job)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
-	delete(l.job.spillback.closedLinks, l.node)
-	l.mayBytes, l.mayCount, l.locates = w.GetCreditBytes(), w.GetCreditCount(), w.GetLocates()
-	l.timeOptions = w.GetTimeOptions()
+	l.job.forgetClosed(l.node)
 	pl.spillback.forwardAllExcess(l.job)
 	pl.loop.flushEvent()
 	return s, nil
@@ -224,9 +222,8 @@ func greet(conn *wire.Conn, hello *mobulav1.Hello) (*mobulav1.Welcome, error) {
 
 // attach opens a link, with s as its session.
 func (pl *peerLinks) attach(s *session, l *link, j *job) {
-	s.link, s.job, l.session, l.job = l, j, s, j
-	s.readsFiles, s.unpins, s.flow.mayPushBytes = true, true, 1<<62
-	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, creditCount
+	l.onOpened(s, j)
+	s.openAsPeer(l)
 	// Reads from other nodes fail early, and then fall back to this client. It is closed with its link.
 	l.bytes = newTransferClient(pl.shared, l.node, l.address, transfer.Config{Outage: pl.cfg.ExtraLease})
 	close(l.opened)
@@ -284,7 +281,7 @@ func (pl *peerLinks) closeLinksTo(r *mobulav1.NodeRecord) {
 	delete(pl.unavailable, node)
 	pl.dropBulkClient(node)
 	for _, j := range pl.jobs.all() {
-		delete(j.spillback.closedLinks, node)
+		j.forgetClosed(node)
 		for _, l := range j.links {
 			if l.peerDead = l.peerDead || l.node == node; l.node == node && l.session != nil {
 				l.session.conn.Fail(fmt.Errorf("it was declared dead: %s", r.GetCause().GetMessage()))

@@ -126,8 +126,8 @@ func mayBeHandle(o *ownership.Object) bool {
 func (rb *reborrower) add(r *reborrowing, o *ownership.Object, b *borrowedObject) {
 	b.state.Apply(ownertransfer.OwnerLost)
 	b.reborrows++
-	rb.transfers.suspend(o, b)
-	r.transfer.objects, r.asked = append(r.transfer.objects, o), append(r.asked, b)
+	rb.transfers.include(r.transfer, o, b)
+	r.asked = append(r.asked, b)
 }
 
 // linkTowardsDriver returns a job's link to the driver's node once it has opened, or else the driver link. It opens no link.
@@ -185,8 +185,7 @@ func (rb *reborrower) attach(o *ownership.Object, l *link, cause *mobulav1.Error
 	if !ok || !b.state.AwaitsOwner() || l.session == nil || rb.dir.Lookup(o.ID) != o || rb.remote.get(o.ID) != nil {
 		return false
 	}
-	action := b.state.Apply(ownertransfer.ActorFound)
-	b.requested = false
+	action := b.upstreamFound()
 	rb.remote.trackHeld(l, o)
 	rb.remote.requestFromOwner(o)
 	if action == ownertransfer.KillActor { // A client has stopped the task or the actor meanwhile. The peer ignores the frame that does not apply.

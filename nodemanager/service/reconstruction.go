@@ -8,7 +8,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
-	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
@@ -72,7 +71,7 @@ func (rs *reconstructor) decideRetention(t *task) {
 		for _, o := range t.refs {
 			rs.dir.Retain(o)
 		}
-		t.tmpl.uses++
+		rs.templates.retain(t.tmpl)
 	case reconstruction.Drop:
 		rs.releaseLineage(original, dropped)
 	case reconstruction.AlreadyRetained, reconstruction.NotNeeded, reconstruction.NotRepeatable, reconstruction.OverBudget:
@@ -155,7 +154,7 @@ func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 			continue // it was resubmitted for another of its objects
 		}
 		rs.log.Info("reconstructing a task whose results were lost", "function", t.tmpl.name, "task", t.id())
-		run, a := rs.resubmit(t), t.actor()
+		run, a := rs.tasks.newReconstruction(t), t.actor()
 		if a == nil {
 			rs.tasks.schedule(run)
 			continue
@@ -171,34 +170,6 @@ func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 	}
 }
 
-// resubmit creates a reconstruction of a task from its lineage. The caller schedules it.
-func (rs *reconstructor) resubmit(t *task) *task {
-	run := &task{first: ownership.Object{ID: t.first.ID, CallSite: t.first.CallSite}, tmpl: t.tmpl, from: t.from, submitted: rs.loop.now()}
-	lineage := t.recovery().Resubmit(run)
-	run.raw, run.refs, run.Args = lineage.Spec, slices.Clone(lineage.Refs), lineage.Args
-	run.Sched.Record = run
-	run.Init(&t.tmpl.lifecycle)
-	run.extend().name = t.displayName()
-	run.SetAttempt(lineage.Attempt)
-	run.OutlivesDriver = t.OutlivesDriver
-	run.extend().recovery = t.recovery()
-	if t.Stream() != nil {
-		run.extend().Stream = new(lifecycle.Stream)
-	}
-	t.tmpl.job.charge(len(run.raw))
-	t.tmpl.job.count(t, 1)
-	t.tmpl.uses++
-	for i, r := range run.refs {
-		rs.dir.Retain(r)
-		if i < int(run.Args) && rs.dir.Wait(r, run) {
-			run.Await()
-		} else if i < int(run.Args) && r.Value().Failed {
-			run.ArgFailed = true
-		}
-	}
-	return run
-}
-
 // recovery returns the state that a task shares with its reconstructions, or nil if the task has never needed any.
 func (t *task) recovery() *reconstruction.Task {
 	if t.Extra == nil {
@@ -206,6 +177,9 @@ func (t *task) recovery() *reconstruction.Task {
 	}
 	return t.extend().recovery
 }
+
+// shareRecovery makes t a reconstruction of the original task.
+func (t *task) shareRecovery(original *task) { t.extend().recovery = original.recovery() }
 
 // ensureRecovery is like recovery, but creates the state if necessary.
 func (t *task) ensureRecovery() *reconstruction.Task {

@@ -31,9 +31,7 @@ func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {
 	calls := make([]*lifecycle.Task, len(runs))
 	for i, t := range runs {
 		if callee != a {
-			t.tmpl.job.refund(len(t.raw))
-			t.raw = appendToSpec(t.raw, &mobulav1.Submit{ActorId: callee.id[:]})
-			t.tmpl.job.charge(len(t.raw))
+			rs.tasks.redirectCall(t, callee)
 		}
 		rs.dir.Retain(callee.handle) // a call holds its actor until the call has finished
 		calls[i] = &t.Task

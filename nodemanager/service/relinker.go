@@ -57,12 +57,9 @@ func (dr *driverRelinker) useOpenLink(j *job) bool {
 	}
 	l := j.links[i]
 	if l.replacesDriverLink { // No Hello has come over this link.
-		l.session.wantsLogs = j.driver.wantsLogs
+		l.session.inheritLogs(j.driver)
 	}
-	if j.newOwnerLink().node != l.node {
-		j.lineage.records.MarkUnwritten() // They were written for the node at the end of the previous driver link.
-	}
-	j.driverLink, j.driver, j.lineage.direct = l, l.session, nil
+	j.replaceDriverLink(l)
 	dr.groups.reportAllToDriverNode(j)
 	return true
 }
@@ -100,7 +97,7 @@ func driverNodeOf(h *mobulav1.Hello) driverNode {
 }
 
 // describeDriverNode names the driver's node in the Hello of a link that the node self opens.
-func describeDriverNode(h *mobulav1.Hello, l *link, self driverNode) {
+func (l *link) describeDriverNode(h *mobulav1.Hello, self driverNode) {
 	j, o := l.job, l.job.driverNode
 	if j.driverLink == nil {
 		o = self

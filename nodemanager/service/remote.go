@@ -129,6 +129,28 @@ type remoteObject struct {
 	failure     *mobulav1.ErrorValue // why the pull failed; set only while the waiters are called
 }
 
+// newBorrowedObject returns the record of an object that is not in the directory yet.
+func newBorrowedObject(j *job, requested bool) *borrowedObject {
+	b := &borrowedObject{job: j, requested: requested}
+	b.object.Producer = b
+	return b
+}
+
+// suppressRequests prevents requests for the outcome, because one was sent or because there is no node to ask.
+func (b *borrowedObject) suppressRequests() { b.requested = true }
+
+// allowRetry allows one more request for the outcome, and counts it.
+func (b *borrowedObject) allowRetry() {
+	b.requested = false
+	b.requests++
+}
+
+// upstreamFound notes that the object has a new upstream, which has not been asked for the outcome yet.
+func (b *borrowedObject) upstreamFound() ownertransfer.Action {
+	b.requested = false
+	return b.state.Apply(ownertransfer.ActorFound)
+}
+
 // borrow adds an object that a peer has named to the directory. If lent is set, the object is an argument of a forwarded task. The peer
 // then holds the object until it has that task's outcome, and sends the value without a request. If another job on this node has the object,
 // the two jobs share it. That happens to the code and the handles of durable actors, which return in new jobs.
@@ -137,8 +159,7 @@ func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership
 		o.SharedAcrossJobs = true // the peer has checked that the job may use it
 		return o
 	}
-	f := &borrowedObject{job: s.job, requested: lent}
-	f.object.Producer = f
+	f := newBorrowedObject(s.job, lent)
 	if err := ro.dir.Create(&f.object, oid); err != nil {
 		panic("invariant: " + err.Error())
 	}
@@ -205,50 +226,6 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 	return true
 }
 
-// returnResult turns a result of a forwarded task that has failed on this node into a borrowed object, and reports whether it did. The owner
-// may run the task elsewhere, so local waiters must get the outcome from the owner. It does so for an object that adoptResult has adopted,
-// and for a result of a declined task that something on this node holds. For a declined call, it answers the peer in either case.
-func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []byte) bool {
-	l := t.from.link
-	if l == nil || l.session == nil || o.Value() != nil {
-		return false
-	}
-	declinedCall := t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.extras().returned
-	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !declinedCall {
-		return false
-	}
-	if o.Producer != t { // The task has reached this node a second time, and its other copy has taken the result.
-		return false
-	}
-	borrow := t.extras().adopted[o.ID.Index()] == o || !heldOnlyBy(t.from, o) && (declinedCall || declines(errorvalue.Decode(failure)))
-	if !borrow && !declinedCall {
-		return false
-	}
-	t.extend().returned = true
-	m := &ro.scratchSubmit
-	resetSubmit(m)
-	if err := m.UnmarshalVTUnsafe(t.raw); err != nil {
-		panic("invariant: decode a spec that was decoded before: " + err.Error())
-	}
-	ro.dir.Withdraw(o, l.session.id)
-	answer := &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure}
-	if declinedCall {
-		ro.answers.queueDecline(l.session, answer)
-	}
-	if !borrow {
-		return false
-	}
-	o.Producer = &borrowedObject{job: t.tmpl.job}
-	ro.track(l, o)
-	ro.hold(o.ID)
-	if !declinedCall {
-		ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
-	}
-	ro.requestFromOwner(o)
-	ro.dir.Drop(o) // this node is no longer the producer
-	return true
-}
-
 // dropTemporaryHolds drops the producer's holds on the objects that the current frame has borrowed. The objects that are needed have other
 // holds by now.
 func (ro *remoteObjects) dropTemporaryHolds() {
@@ -285,7 +262,7 @@ func (ro *remoteObjects) requestFromOwner(o *ownership.Object) {
 	if !ok || f.requested || o.Value() != nil {
 		return
 	}
-	f.requested = true
+	f.suppressRequests()
 	ro.loop.send(ro.byID[o.ID].link.session, mobulav1.FrameKind_FRAME_KIND_GET, &mobulav1.Get{ObjectIds: o.ID[:]})
 }
 
@@ -303,8 +280,7 @@ func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, err 
 	}
 	ro.dir.MarkLost(o)
 	ro.dir.Drop(o) // the object has no producer on this node
-	f.requested = false
-	f.requests++
+	f.allowRetry()
 	ro.requestFromOwner(o)
 	return true
 }

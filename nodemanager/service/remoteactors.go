@@ -1,6 +1,8 @@
 package service
 
 import (
+	"slices"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
@@ -125,7 +127,7 @@ func (ra *remoteActors) onActorGone(s *session, m *mobulav1.ActorGone) error {
 		a.SetIncarnation(m.GetIncarnation())
 	}
 	if hosts && m.GetDeath() != nil { // The death of an actor that starts arrives as the outcome of its constructor.
-		a.deathRecordedByPeer = true
+		a.leaveDeathToPeer()
 		ra.actors.end(a, m.GetDeath(), false)
 	}
 	return nil
@@ -141,12 +143,24 @@ func routeLost() *mobulav1.ErrorValue {
 // redirectCalls moves the calls and the aliases of an actor whose node was lost to the actor's next record.
 func (ra *remoteActors) redirectCalls(previous, next *actor, options *mobulav1.Options, cause *mobulav1.ErrorValue) {
 	for _, other := range previous.route.aliases {
-		other.route.alias = next
 		ra.actors.set(other.id, next)
 	}
-	next.route.aliases, next.route.declined = previous.route.aliases, previous.route.declined
+	next.inheritRoute(previous)
 	if previous.State() == lifecycle.Restarting {
 		ra.lifecycle.TransferCalls(&previous.Actor, &next.Actor, options.GetMaxTaskRetries(), cause, ra.loop.now())
 		ra.loop.applyLifecycleEffects()
 	}
+}
+
+// rerouteCalls moves the calls on previous routes over a closed link to their actors, if those actors are detached and
+// so outlive the peer.
+func (ra *remoteActors) rerouteCalls(l *link, cause *mobulav1.ErrorValue) {
+	for _, remote := range slices.Clone(l.Actors()) {
+		a := ra.actors.get(actorOf(remote).id)
+		if a != nil && a.route.previous == actorOf(remote) && a.detached() && a.State() != lifecycle.Dead {
+			ra.lifecycle.RerouteCalls(remote, &a.Actor, callerOf, cause, ra.loop.now())
+			a.route.dropPrevious(ra.lifecycle)
+		}
+	}
+	ra.loop.applyLifecycleEffects()
 }

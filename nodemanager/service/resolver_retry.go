@@ -71,13 +71,13 @@ func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.
 	}
 	options := found.GetTemplate().GetOptions()
 	if b.found = found; options.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED {
-		b.name, l.gaveRefs = name, true
+		b.name = name
+		l.noteBorrowedRef()
 	}
 	if ar.remote.get(o.ID) != nil {
 		return
 	}
-	action := b.state.Apply(ownertransfer.ActorFound)
-	b.requested = false
+	action := b.upstreamFound()
 	ar.remote.track(l, o)
 	ar.remote.hold(o.ID)
 	ar.remote.requestFromOwner(o)

@@ -25,6 +25,30 @@ type handleSlot struct {
 	argsPinned bool // the task's stored arguments are pinned, and cannot be spilled
 }
 
+// pinArgs notes that the task's stored arguments are pinned.
+func (s *handleSlot) pinArgs() { s.argsPinned = true }
+
+// takePins reports whether the task's arguments are pinned. If they are, the caller must unpin them later.
+func (s *handleSlot) takePins() bool {
+	pinned := s.argsPinned
+	s.argsPinned = false
+	return pinned
+}
+
+// startLimit starts the timer of the task's time limit. expire runs without the lock.
+func (s *handleSlot) startLimit(limit time.Duration, expire func()) {
+	s.limit = time.AfterFunc(limit, expire)
+}
+
+// reset stops the timer of the time limit, and forgets the pins.
+func (s *handleSlot) reset() {
+	if s.limit != nil {
+		s.limit.Stop()
+		s.limit = nil
+	}
+	s.argsPinned = false
+}
+
 // add returns a new handle for a task.
 func (rt *runningTasks) add(t *task) uint64 {
 	var i uint32
@@ -55,11 +79,9 @@ func (rt *runningTasks) slot(handle uint64) *handleSlot { return &rt.table[uint3
 // remove makes a valid handle invalid.
 func (rt *runningTasks) remove(handle uint64) {
 	i := uint32(handle)
-	if s := &rt.table[i]; s.limit != nil {
-		s.limit.Stop()
-		s.limit = nil
-	}
-	rt.table[i].task, rt.table[i].argsPinned = nil, false
+	s := &rt.table[i]
+	s.task = nil
+	s.reset()
 	rt.free = append(rt.free, i)
 }
 

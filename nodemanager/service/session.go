@@ -55,6 +55,47 @@ func (s *session) begin(conn *wire.Conn) {
 	s.conn, s.sent, s.segments = conn, make(map[uint32]bool), make(map[uint32]bool)
 }
 
+// onHello records the client's process, what the client supports, and its first credit for pushed results.
+func (s *session) onHello(h *mobulav1.Hello) {
+	s.pid, s.wantsLogs, s.flow.mayPushBytes = h.GetPid(), h.GetWantsLogs(), h.GetResultCreditBytes()
+	s.readsFiles, s.unpins = h.GetReadsFiles(), h.GetUnpins()
+}
+
+// openAsDriver makes the session that of a job's driver.
+func (s *session) openAsDriver(j *job, h *mobulav1.Hello) {
+	s.job, s.reconnection = j, newReconnection(h)
+}
+
+// openAsWorker makes the session part of its worker's job.
+func (s *session) openAsWorker(w *worker) { s.job = w.job }
+
+// openAsPeer makes the session that of a link. A peer has unlimited credit for pushed results.
+func (s *session) openAsPeer(l *link) {
+	s.link, s.job = l, l.job
+	s.readsFiles, s.unpins, s.flow.mayPushBytes = true, true, 1<<62
+	s.flow.grant(creditCount)
+}
+
+// inheritLogs makes the session get the workers' output if the session that it replaces did.
+func (s *session) inheritLogs(replaced *session) { s.wantsLogs = replaced.wantsLogs }
+
+// raisePushCredit applies the client's credit for pushed results. Credit is a total, so it never decreases.
+func (s *session) raisePushCredit(total uint64) {
+	s.flow.mayPushBytes = max(s.flow.mayPushBytes, total)
+}
+
+// learnTemplate reports whether a template is new to the worker. If it is, the caller must send it.
+func (s *session) learnTemplate(t *template) bool {
+	if s.sent[t.number] {
+		return false
+	}
+	s.sent[t.number] = true
+	return true
+}
+
+// forgetTemplate reverses learnTemplate. The caller must tell the worker.
+func (s *session) forgetTemplate(t *template) { delete(s.sent, t.number) }
+
 // onGoodbye notes that the client closes the session. It returns io.EOF, which stops the reading of frames.
 func (s *session) onGoodbye(m *mobulav1.Goodbye) error {
 	s.goodbye, s.failure = true, activity.Shorten(m.GetError().GetMessage(), activityTextMax)
@@ -69,6 +110,11 @@ type flow struct {
 	ackedSequence                uint64 // the last Submit that was acknowledged
 	pushedBytes, mayPushBytes    uint64 // the results that were pushed to the client, and its credit for them
 	starved                      bool   // the session waits for room in the job's budget
+}
+
+// grant lets the client send a full window of bytes, and the given number of frames, beyond what it has sent.
+func (f *flow) grant(frames uint64) {
+	f.grantedBytes, f.grantedCount = f.receivedBytes+creditWindow, f.receivedCount+frames
 }
 
 // String names the session for logs.

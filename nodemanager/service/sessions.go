@@ -122,8 +122,7 @@ func (ss *sessionServer) hello(s *session) error {
 			return refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "the job's program could not be fetched: %v", err)
 		}
 	}
-	s.pid, s.wantsLogs, s.flow.mayPushBytes = h.GetPid(), h.GetWantsLogs(), h.GetResultCreditBytes()
-	s.readsFiles, s.unpins = h.GetReadsFiles(), h.GetUnpins()
+	s.onHello(h)
 	s.noDescriptors = !platform.Linux && h.GetNoDescriptors()
 	ss.loop.beginEvent()
 	defer ss.loop.unlock()
@@ -199,9 +198,8 @@ func (ss *sessionServer) openWorker(s *session, h *mobulav1.Hello) error {
 		w.refused = true
 		return err
 	}
-	s.job = w.job
-	w.session, w.ready = s, true
-	w.reportsStarts = h.GetReportsStarts()
+	s.openAsWorker(w)
+	w.onSessionOpened(s, h)
 	if h.GetUsesPermits() {
 		w.UsePermits()
 	}
@@ -243,8 +241,9 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 	if j.namespace == "" {
 		j.namespace = "anonymous-" + j.id.String()[:12]
 	}
-	j.driver, j.code.executable, j.ownsNode = s, executable, s.owner && h.GetOwnsNode()
-	s.job, s.reconnection = j, newReconnection(h)
+	j.ownsNode = s.owner && h.GetOwnsNode()
+	j.attachDriver(s, executable)
+	s.openAsDriver(j, h)
 	s.conn.ExplainOverflow()
 	ss.jobs.add(j)
 	ss.storage.openSession(s)
@@ -258,7 +257,7 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 func (ss *sessionServer) welcome(s *session) {
 	var root [8]byte
 	_, _ = rand.Read(root[:]) // Read never returns an error.
-	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, s.frameWindow()
+	s.flow.grant(s.frameWindow())
 	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
 		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
 		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
@@ -280,23 +279,20 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	if err != nil {
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
 	}
-	l.address, l.locates, l.timeOptions = h.GetAddress(), h.GetLocates(), h.GetTimeOptions()
-	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == linkIDSize && ss.cfg.HeartbeatInterval > 0
-	l.init(l, 0)
-	l.mayBytes, l.mayCount = creditWindow, creditCount
+	l.onHello(h, ss.cfg.HeartbeatInterval > 0)
 	from := driverNodeOf(h)
-	l.toDriver = from.node == l.node
 	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, h, from.node == ss.id) {
 		if executable != nil {
 			_ = executable.Close() // The job has its own.
 		}
 		if j.driverLink != nil && j.driver != nil && from.known() && from.node != ss.id {
-			j.driverNode = from
+			j.learnDriverNode(from)
 		}
-		j.links = append(j.links, l)
+		j.addLink(l)
 		ss.peers.attach(s, l, j)
 		if j.driverLink != nil && j.driver == nil && l.toDriver { // Detached actors have kept the job here while the driver's node was cut off.
-			j.driverLink, j.driver, j.driverNode = l, s, from
+			j.reachDriverOver(l, s)
+			j.learnDriverNode(from)
 			j.DriverReturned()
 			j.lineage.records.MarkUnwritten()
 		}
@@ -315,9 +311,11 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	if err != nil {
 		return err
 	}
-	j.id, j.driverLink, j.driver, j.links = jid, l, s, []*link{l}
+	j.id = jid
+	j.addLink(l)
+	j.reachDriverOver(l, s)
 	if from.node != ss.id { // Otherwise the driver has exited, and this is the work of a detached actor.
-		j.driverNode = from
+		j.learnDriverNode(from)
 	}
 	ss.jobs.add(j)
 	ss.peers.attach(s, l, j)
@@ -427,7 +425,7 @@ func (ss *sessionServer) welcomeWorker(p process) {
 	ss.loop.lock()
 	w := ss.workers.get(p.Worker())
 	if w != nil {
-		w.process = p // This may run before the goroutine that started the process has set it.
+		w.onProcessStarted(p)
 	}
 	ss.loop.unlock()
 	if w == nil {

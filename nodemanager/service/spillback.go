@@ -130,7 +130,7 @@ func (sb *spillback) forwardBacklog(l *link, t *template, n int) int {
 			continue
 		}
 		sb.lifecycle.Forwarded(&excess.Task, &l.Executor, sb.loop.now())
-		l.capacity[t].taken++
+		l.useCapacity(t)
 		sb.forward(l, excess)
 	}
 	t.routing.unbatched = max(0, t.routing.unbatched-len(tasks))
@@ -153,11 +153,7 @@ func (sb *spillback) templateNumber(l *link, t *template) uint32 {
 	if number := l.numbers[t]; number != 0 {
 		return number
 	}
-	number := uint32(len(l.numbers) + len(l.freeNumbers) + 1)
-	if last := len(l.freeNumbers) - 1; last >= 0 {
-		number, l.freeNumbers = l.freeNumbers[last], l.freeNumbers[:last]
-	}
-	l.numbers[t] = number
+	number := l.assignNumber(t)
 	m := proto.CloneOf(t.frame)
 	m.Id = number
 	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_TEMPLATE, m)
@@ -175,9 +171,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	if err := m.UnmarshalVTUnsafe(t.raw); err != nil {
 		panic("invariant: decode a spec that was decoded before: " + err.Error())
 	}
-	l.sequence++
-	t.Run = l.sequence
-	l.forwarded[t.Run] = &forwardedTask{id: t.id(), task: t, left: int(t.tmpl.returns), sent: sb.loop.now(), stream: t.Stream() != nil}
+	l.addForwarded(t, sb.loop.now())
 	m.Sequence, m.Template, m.CallSite, m.Parent = l.sequence, sb.templateNumber(l, t.tmpl), 0, 0
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
@@ -210,7 +204,7 @@ func (sb *spillback) forward(l *link, t *task) {
 // onCredit handles new credit from a peer, and sends as much of the backlog as the credit allows.
 func (sb *spillback) onCredit(s *session, m *mobulav1.Credit) error {
 	l := s.link
-	l.mayBytes, l.mayCount = max(l.mayBytes, m.GetBytes()), max(l.mayCount, m.GetCount())
+	l.raiseCredit(m.GetBytes(), m.GetCount())
 	backlog := l.backlog
 	l.backlog = nil
 	for _, t := range backlog {
@@ -234,9 +228,7 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 	if e.stream && m.GetIndex() > 0 {
 		return sb.onItem(l, e, m)
 	}
-	if e.left--; e.left == 0 {
-		delete(l.forwarded, m.GetSequence())
-	}
+	l.countResult(m.GetSequence(), e)
 	t := e.task
 	if t == nil {
 		sb.discardResult(l, e, m)
@@ -265,7 +257,7 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
 	}
 	if e.left == 0 {
-		freeCapacity(l, t)
+		l.freeCapacity(t.tmpl)
 		if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 			l.occupy(t.tmpl)
 		}
@@ -295,7 +287,7 @@ func (sb *spillback) discardResult(l *link, e *forwardedTask, m *mobulav1.Result
 
 // onForwardedFailed handles a task that has failed on a peer. If the peer could not start the task, the task is queued here again.
 func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran int64) {
-	freeCapacity(l, t)
+	l.freeCapacity(t.tmpl)
 	e := errorvalue.Decode(v.Encoded)
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && declines(e) && t.Stopped() == nil {
 		sb.onDeclined(l, t, e)
@@ -326,13 +318,6 @@ func declines(e *mobulav1.ErrorValue) bool {
 	}
 }
 
-// freeCapacity records that a task no longer uses the capacity of a peer.
-func freeCapacity(l *link, t *task) {
-	if p := l.capacity[t.tmpl]; p != nil && p.taken > 0 {
-		p.taken--
-	}
-}
-
 // forwardNext forwards the queued tasks of a template after the set of nodes that may run them has changed.
 func (sb *spillback) forwardNext(t *template) {
 	if c := t.class; c != nil && c.Queued() > 0 {
@@ -342,7 +327,7 @@ func (sb *spillback) forwardNext(t *template) {
 
 // abandon stops waiting for a forwarded task. If the peer may still be running the task, its arguments stay held until its results arrive.
 func (sb *spillback) abandon(l *link, t *task, run uint64, runs bool) {
-	freeCapacity(l, t)
+	l.freeCapacity(t.tmpl)
 	e := l.forwarded[run]
 	if e == nil {
 		l.backlog = without(l.backlog, t)
@@ -365,7 +350,7 @@ func (sb *spillback) stop(l *link, t *task, force bool) {
 	}
 	if t.Run == 0 { // the task is in the backlog
 		l.backlog = without(l.backlog, t)
-		freeCapacity(l, t)
+		l.freeCapacity(t.tmpl)
 		sb.lifecycle.Returned(&t.Task, 0, sb.loop.now())
 		sb.lifecycle.Failed(&t.Task, &mobulav1.ErrorValue{Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}, false, sb.loop.now())
 		return
@@ -382,12 +367,7 @@ func (sb *spillback) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 	tasks := l.tasks()
 	sb.lifecycle.RemoteGone(&l.Executor, tasks, cause, sb.loop.now())
 	sb.loop.applyLifecycleEffects()
-	for _, e := range l.forwarded {
-		for _, o := range e.refs {
-			sb.dir.Drop(o)
-		}
-	}
-	clear(l.forwarded)
+	l.dropForwarded(sb.dir)
 }
 
 // endJob fails the forwarded tasks of a job that has finished, and says goodbye to its peers.

@@ -49,15 +49,38 @@ type offeredCapacity struct {
 	roundTripNs int64 // as the peer has measured it
 }
 
+// onReport records the capacity that the peer has reported.
+func (p *remoteCapacity) onReport(m *mobulav1.Vacancy) {
+	p.total, p.concurrent, p.reported = m.GetTasks(), m.GetConcurrent(), true
+}
+
+// onFull records that the peer has declined a task because it lacks resources. That counts as a report of no capacity.
+func (p *remoteCapacity) onFull() { p.total, p.reported, p.offer.Limit = 0, true, 0 }
+
+// expire discards the reported capacity, so that the peer must report again before it gets a task.
+func (p *remoteCapacity) expire() { p.total = 0 }
+
+// occupy reduces the capacity after an actor was created on the peer. own says that the actor has this template, and
+// holds says that the actor holds resources.
+func (p *remoteCapacity) occupy(own, holds bool) {
+	p.offer.Limit = 0
+	switch {
+	case own && p.total > 0:
+		p.total--
+	case holds:
+		p.expire()
+	}
+}
+
 // capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it requests a new report.
 func (sb *spillback) capacityAt(l *link, t *template) int {
 	p := l.capacity[t]
 	if p == nil {
-		p = &remoteCapacity{asked: true} // the peer answers a new template with a report
+		var assumed uint32
 		if l.selectedFor == t {
-			p.total, p.concurrent, l.selectedFor = l.hint, l.hint, nil
+			assumed, l.selectedFor = l.hint, nil
 		}
-		l.capacity[t] = p
+		p = l.trackCapacity(t, assumed)
 		sb.templateNumber(l, t)
 	}
 	if !p.declined {
@@ -128,7 +151,7 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 			return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
 		}
 		if o := l.offered[t]; o != nil && m.GetAskedNs() != 0 {
-			o.askedNs, o.roundTripNs = m.GetAskedNs(), m.GetRoundTripNs()
+			o.onRequest(m)
 		}
 		if m.GetRecall() {
 			sb.onRecall(s, t)
@@ -146,7 +169,8 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		if number != m.GetTemplate() || p == nil {
 			continue
 		}
-		p.total, p.concurrent, p.asked, p.reported = m.GetTasks(), m.GetConcurrent(), false, true
+		p.asked = false
+		p.onReport(m)
 		p.noteOffer(m, t.job, sb.loop.now())
 		if m.GetUseOwnBundles() && (!t.routing.usesOwnBundles || t.group == nil) {
 			t.routing.usesOwnBundles = true
@@ -178,7 +202,7 @@ func (t *template) notePeerWaits(sched *scheduler.Scheduler, now int64) {
 	}
 	t.class.Want(sched, now)
 	if t.class.AtWorkerLimit(sched) {
-		t.job.workers.peerWaits = true
+		t.job.workers.notePeerAtLimit()
 	}
 }
 
@@ -228,6 +252,11 @@ func (sb *spillback) capacityFor(o *offeredCapacity, t *template) (total, concur
 	return o.taken + uint32(sb.sched.Capacity(t.class, sb.loop.now())), min(o.taken, uint32(open)) + uint32(openable)
 }
 
+// onRequest records the times in the peer's request for a report.
+func (o *offeredCapacity) onRequest(m *mobulav1.Vacancy) {
+	o.askedNs, o.roundTripNs = m.GetAskedNs(), m.GetRoundTripNs()
+}
+
 // report returns a capacity report, and records that it is the last one.
 func (o *offeredCapacity) report(total, concurrent uint32) *mobulav1.Vacancy {
 	m := &mobulav1.Vacancy{Template: o.number, Tasks: total, Concurrent: concurrent, AskedNs: o.askedNs}
@@ -237,8 +266,6 @@ func (o *offeredCapacity) report(total, concurrent uint32) *mobulav1.Vacancy {
 
 // onRemoteTemplate answers a peer's new template with a first capacity report.
 func (sb *spillback) onRemoteTemplate(s *session, t *template, number uint32) {
-	if s.link.offered[t] == nil {
-		s.link.offered[t] = &offeredCapacity{number: number}
-	}
+	s.link.beginOffer(t, number)
 	sb.reportCapacity(s, t, true)
 }

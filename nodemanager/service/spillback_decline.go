@@ -18,7 +18,7 @@ func (sb *spillback) declineQueued(c *scheduler.Class) {
 		case t.returnable():
 			sb.decline(t, "actors or placement groups hold the resources that it needs")
 		case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 && t.from.link != nil && t.from.link.timeOptions:
-			t.extend().returned = true // The resources were taken during the pause before its retry.
+			t.markReturned() // The resources were taken during the pause before its retry.
 			sb.declineWith(t, &mobulav1.ErrorValue{
 				Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot retry the task", Attempt: t.Attempt(),
 				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
@@ -54,7 +54,7 @@ func (sb *spillback) decline(t *task, why string) {
 // declineWith returns a forwarded task to its owner with an error.
 func (sb *spillback) declineWith(t *task, e *mobulav1.ErrorValue) {
 	if a := t.actor(); a != nil && t.returnable() && declines(e) {
-		a.deathRecordedByPeer = true // no death is recorded, because the actor will be created elsewhere
+		a.leaveDeathToPeer() // The actor will be created elsewhere.
 		sb.actors.remove(a.id, a)
 	}
 	sb.tasks.fail(t, e)
@@ -65,8 +65,8 @@ func (sb *spillback) declineWith(t *task, e *mobulav1.ErrorValue) {
 func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	switch p := l.capacity[t.tmpl]; {
 	case e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE:
-		p.total, p.reported, p.next = 0, true, sb.loop.now()+int64(capacityRequestPause)
-		p.offer.Limit = 0
+		p.onFull()
+		p.next = sb.loop.now() + int64(capacityRequestPause)
 		t.tmpl.routing.unbatched++
 	case refuses(e):
 		sb.onRefused(l, t.tmpl, e)
@@ -86,20 +86,23 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 // onCallDeclined handles a call that a peer has returned with the decline that actors_route.go describes. It returns the error with which
 // the call must fail on this node, or nil if the call is queued again.
 func (sb *spillback) onCallDeclined(l *link, t *task, decline *mobulav1.ErrorValue) *mobulav1.ErrorValue {
-	switch a := sb.actors.requeueTarget(t); {
+	switch a := sb.actors.get(t.actor().id); {
 	case t.Stopped() != nil:
 		stopped := proto.CloneOf(t.Stopped())
 		stopped.Execution = decline.GetExecution()
 		return stopped
-	case a != nil:
-		t.extend().cameBack = false
+	case a != nil && a.requeues(t):
+		t.markRequeued()
 		sb.reconstruction.awaitItemsAt(l, t)
 		sb.lifecycle.MoveCall(&t.Task, &a.Actor, callerOf(&t.Task), decline.GetExecution(), sb.loop.now())
 		sb.loop.applyLifecycleEffects()
 		sb.remote.releaseLenderIfUnused(a.handle)
 		return nil
-	case t.forwardedHere():
-		sb.actors.passDecline(t)
+	case t.forwardedHere(): // The call returns to the peer that has forwarded it.
+		t.markReturned()
+		if a != nil {
+			a.route.noteDecline(callerOf(&t.Task))
+		}
 	}
 	return decline
 }

@@ -27,7 +27,7 @@ func (sb *spillback) forwardByLocality(t *task) bool {
 		return false
 	}
 	sb.lifecycle.ForwardedDirectly(&t.Task, &l.Executor, sb.loop.now())
-	l.capacity[t.tmpl].taken++
+	l.useCapacity(t.tmpl)
 	sb.forward(l, t)
 	return true
 }

@@ -92,7 +92,7 @@ func (sb *spillback) onRecall(s *session, t *template) {
 	patient := t.class.Standby(sb.sched, sb.loop.now()).WaitNs < int64(localityWait)
 	for _, queued := range t.class.Surplus(recallMax) {
 		if w := taskOf(queued); queued.State() == scheduler.Queued && w.from == s && w.mayLeave(patient) {
-			w.extend().returned = true
+			w.markReturned()
 			sb.decline(w, "its owner has recalled it")
 		}
 	}

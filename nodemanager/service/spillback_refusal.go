@@ -87,7 +87,7 @@ func (sb *spillback) expireRefusalsLater(t *template) {
 		return
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(backoff.Delay(sb.limits.refusal, refusalLifetimeMax, x.expired+1), func() {
+	timer = x.start(sb.limits.refusal, func() {
 		sb.loop.locked(func() {
 			if x.timer != timer || t.job.Ended() || sb.loop.closing() {
 				return
@@ -97,7 +97,12 @@ func (sb *spillback) expireRefusalsLater(t *template) {
 			sb.forwardNext(t)
 		})
 	})
-	x.timer = timer
+}
+
+// start starts the timer, and returns it. The delay begins at first, and grows each time the refusals expire.
+func (x *refusalExpiry) start(first time.Duration, expire func()) *time.Timer {
+	x.timer = time.AfterFunc(backoff.Delay(first, refusalLifetimeMax, x.expired+1), expire)
+	return x.timer
 }
 
 // stop stops the timer.
@@ -159,7 +164,7 @@ func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 	sb.forgetRefusals(t)
 	t.routing.refusals.expired = 0
 	if t.routing.fromPeer { // This node only relays the tasks. Its next capacity report passes the refusal on to their owner.
-		t.refused, t.routing.refusals.relayed = e, true
+		t.relayRefusal(e)
 		sb.expireRefusalsLater(t)
 	}
 	for _, s := range queued {
@@ -172,14 +177,13 @@ func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 
 // forgetRefusals lets the later tasks of a template try every node again.
 func (sb *spillback) forgetRefusals(t *template) {
-	x := &t.routing.refusals
-	if x.stop(); x.relayed {
-		t.refused, x.relayed = nil, false
-	}
-	clear(t.job.spillback.selection.refusedJob)
+	t.routing.refusals.stop()
+	t.forgetRelayedRefusal()
+	t.job.forgetRefusals()
 	for _, l := range t.job.links {
 		if p := l.capacity[t]; p != nil && p.declined {
-			p.declined, p.refusal, p.total = false, nil, 0
+			p.declined, p.refusal = false, nil
+			p.expire()
 		}
 	}
 	t.routing.selection.misses = 0

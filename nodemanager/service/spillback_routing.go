@@ -21,9 +21,9 @@ func (sb *spillback) reclassify(t *template) {
 		return
 	}
 	old := t.class
-	t.routing.targets = nil
+	t.routing.clearTargets()
 	if e := sb.templates.classify(t, t.job); e != nil {
-		t.refused = e
+		t.refuse(e)
 		for _, w := range t.job.unfinished(func(c *scheduler.Class) bool { return c == old }) {
 			if w.Executor() == nil {
 				sb.tasks.fail(w, e)
@@ -176,7 +176,7 @@ func (sb *spillback) forwardBySpread(t *task) bool {
 		return false
 	}
 	sb.lifecycle.ForwardedDirectly(&t.Task, &l.Executor, sb.loop.now())
-	l.capacity[t.tmpl].taken++
+	l.useCapacity(t.tmpl)
 	sb.forward(l, t)
 	return true
 }

@@ -122,9 +122,9 @@ func (sb *spillback) onNodesSelected(t *template, tasks int, rooms []*mobulav1.R
 	switch task := j.spillback.selection.unplaceable[c]; {
 	case task == nil:
 	case task.State() == scheduler.Idle: // the task was forwarded or has finished
-		delete(j.spillback.selection.unplaceable, c)
+		j.spillback.selection.forgetUnplaceable(c)
 	case answered && len(rooms) == 0: // otherwise the task stays listed, because the suitable nodes may be lost before they run it
-		delete(j.spillback.selection.unplaceable, c)
+		j.spillback.selection.forgetUnplaceable(c)
 		sb.jobs.warnUnplaceable(task)
 	}
 }
@@ -143,7 +143,14 @@ func (sb *spillback) onUnplaceable(t *scheduler.Task) {
 		sb.jobs.warnUnplaceable(t)
 		return
 	}
-	s := &w.tmpl.job.spillback.selection
+	w.tmpl.job.spillback.selection.noteUnplaceable(t)
+}
+
+// forgetUnplaceable cancels the pending warning about a class.
+func (s *nodeSelection) forgetUnplaceable(c *scheduler.Class) { delete(s.unplaceable, c) }
+
+// noteUnplaceable keeps one waiting task of each class that this node cannot run, for a later warning.
+func (s *nodeSelection) noteUnplaceable(t *scheduler.Task) {
 	if s.unplaceable == nil {
 		s.unplaceable = make(map[*scheduler.Class]*scheduler.Task)
 	}

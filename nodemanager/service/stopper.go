@@ -92,7 +92,7 @@ func (st *stopper) killActor(aid id.Actor, allowRestart bool, requester string) 
 	if a == nil || a.Remote() || a.State() == lifecycle.Dead || a.hostedByPeer() {
 		return "", status.Errorf(codes.NotFound, "no actor %v is alive", aid)
 	}
-	a.killed = a.killed || !allowRestart
+	a.noteKill(allowRestart)
 	st.lifecycle.KillActor(&a.Actor, a.Identity().Stopped(requester+" killed it"), allowRestart, st.loop.now())
 	st.loop.applyLifecycleEffects()
 	return a.tmpl.name, nil

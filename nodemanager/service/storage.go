@@ -79,7 +79,7 @@ func (sd *storeDriver) onFrame(s *session, kind mobulav1.FrameKind, payload []by
 		}
 		if m.GetWithdraw() {
 			sd.store.Withdraw(sid, m.GetId())
-			delete(s.nodeSegments.asked, m.GetId())
+			s.nodeSegments.forgetRequest(m.GetId())
 			return nil
 		}
 		r := objectstore.Request{Session: sid, ID: m.GetId(), Bytes: m.GetBytes(), CallSite: s.callSite(m.GetCallSite())}
@@ -331,7 +331,7 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 			return
 		}
 		if s.job != nil {
-			s.job.budget.progress.grants++
+			s.job.budget.progress.countGrant()
 		}
 		sd.sendGrant(s, sd.grant(s, e))
 	case objectstore.Refused:

@@ -30,13 +30,27 @@ func (l *nodeSegments) ask(request uint64) {
 	l.asked[request] = true
 }
 
+// forgetRequest forgets a request that was granted or withdrawn.
+func (l *nodeSegments) forgetRequest(request uint64) { delete(l.asked, request) }
+
+// add records a segment that the node has created for the client.
+func (l *nodeSegments) add(number uint32, created segment.NodeAllocated) {
+	l.segments[number] = created
+}
+
+// markSealed forgets the file of a segment. The entry stays as long as the object lives.
+func (l *nodeSegments) markSealed(number uint32) { l.segments[number] = segment.NodeAllocated{} }
+
+// remove reverses add.
+func (l *nodeSegments) remove(number uint32) { delete(l.segments, number) }
+
 // grant returns the frame that grants a request for room. It creates the segment if the client has asked for that.
 func (sd *storeDriver) grant(s *session, e objectstore.Effect) *mobulav1.Grant {
 	g := &mobulav1.Grant{Id: e.Request, Bytes: e.Length, Segment: e.Segment}
 	if !s.nodeSegments.asked[e.Request] {
 		return g
 	}
-	delete(s.nodeSegments.asked, e.Request)
+	s.nodeSegments.forgetRequest(e.Request)
 	l, err := segment.AllocateForWriter(fmt.Sprintf("mobula-%d", e.Segment), e.Length)
 	if err == nil {
 		// The store keeps the file open until the client has sealed the segment or given it back.
@@ -53,7 +67,7 @@ func (sd *storeDriver) grant(s *session, e objectstore.Effect) *mobulav1.Grant {
 			Kind: mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, Message: err.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}}
 	}
-	s.nodeSegments.segments[e.Segment] = l
+	s.nodeSegments.add(e.Segment, l)
 	return g
 }
 
@@ -77,7 +91,7 @@ func (sd *storeDriver) finishNodeSegment(s *session, b segment.Block) error {
 	if !ok || l.File() == nil {
 		return nil
 	}
-	s.nodeSegments.segments[b.Segment] = segment.NodeAllocated{} // The entry stays as long as the object lives.
+	s.nodeSegments.markSealed(b.Segment)
 	return l.Finish()
 }
 
@@ -102,7 +116,7 @@ func (sd *storeDriver) sendFreed(s *session, blocks []segment.Block, giveBack bo
 
 // returnNodeSegment returns a segment to the store on behalf of its session.
 func (sd *storeDriver) returnNodeSegment(s *session, number uint32) {
-	delete(s.nodeSegments.segments, number)
+	s.nodeSegments.remove(number)
 	if sd.loop.session(s.id) != s {
 		return // The store freed the session's segments when the session closed.
 	}

@@ -184,6 +184,29 @@ func (t *task) failedArg() *ownership.Object {
 	return nil
 }
 
+// hasAdopted reports whether a result existed on this node before a peer forwarded the task.
+func (t *task) hasAdopted(o *ownership.Object) bool { return t.extras().adopted[o.ID.Index()] == o }
+
+// beginRun records the number by which the executor knows the task: a handle for a worker, or a sequence number for a peer.
+func (t *task) beginRun(number uint64) { t.Run = number }
+
+// endRun notes that the task's worker no longer has it.
+func (t *task) endRun() { t.Run = 0 }
+
+// markReturned notes that the task goes back to its owner, and so is left out of this node's history.
+func (t *task) markReturned() { t.extend().returned = true }
+
+// markCameBack notes that a peer has forwarded the call back to this node, which declines it.
+func (t *task) markCameBack() { t.extend().cameBack = true }
+
+// markRequeued notes that the decline of a call has arrived, and that the call is queued on this node.
+func (t *task) markRequeued() { t.extend().cameBack = false }
+
+// startTimer starts the timer of the deadline or of the cancellation's grace period. expire runs without the lock.
+func (t *task) startTimer(d time.Duration, expire func()) {
+	t.extend().timer = time.AfterFunc(d, expire)
+}
+
 func (t *task) stopTimer() {
 	if t.Extra == nil {
 		return

@@ -52,7 +52,6 @@ type taskTable struct {
 type actorSubmitter interface {
 	call(s *session, t *task, m *mobulav1.Submit)
 	create(t *task)
-	declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool
 	failBeforeStart(t *task, e *mobulav1.ErrorValue)
 }
 
@@ -60,6 +59,7 @@ type actorSubmitter interface {
 type remoteResults interface {
 	adoptResult(t *task, index uint32, o *ownership.Object) bool
 	count() int
+	declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool
 	get(key id.Object) *remoteObject
 	releaseLenderIfUnused(o *ownership.Object)
 	requestFromOwner(o *ownership.Object)
@@ -112,7 +112,7 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m.GetSequence()) { // A stream is never shared, because its items would have to be sent again.
 		return nil
 	}
-	if s.link != nil && ts.actors.declineIfOwn(s, m, tmpl.returns) {
+	if s.link != nil && ts.remote.declineIfOwn(s, m, tmpl.returns) {
 		return nil
 	}
 	t := &task{
@@ -197,7 +197,7 @@ func (ts *taskTable) enter(s *session, t *task, sequence uint64) error {
 	t.tmpl.job.charge(len(t.raw))
 	t.tmpl.job.count(t, 1)
 	ts.activity.onEntered(t)
-	t.tmpl.uses++
+	ts.templates.retain(t.tmpl)
 	if s.link != nil {
 		s.link.take(t.tmpl)
 	}
@@ -383,7 +383,7 @@ func (ts *taskTable) fail(t *task, e *mobulav1.ErrorValue) {
 
 // setDeadline makes the task expire after d.
 func (ts *taskTable) setDeadline(t *task, d time.Duration) {
-	t.extend().timer = time.AfterFunc(d, func() {
+	t.startTimer(d, func() {
 		ts.loop.locked(func() { ts.expire(t) })
 	})
 }

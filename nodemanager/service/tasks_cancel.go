@@ -83,7 +83,7 @@ func (ts *taskTable) interrupt(t *task, e lifecycle.Effect) {
 	ts.loop.sendAndSignal(workerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK, &mobulav1.CancelTask{Handle: t.Run, Reason: e.Error.GetMessage()})
 	t.stopTimer()
 	if e.Delay > 0 {
-		t.extend().timer = time.AfterFunc(time.Duration(e.Delay), func() {
+		t.startTimer(time.Duration(e.Delay), func() {
 			ts.loop.locked(func() { ts.abandon(t) })
 		})
 	}
@@ -92,7 +92,7 @@ func (ts *taskTable) interrupt(t *task, e lifecycle.Effect) {
 // abandon stops waiting for a task that was interrupted and has not returned. The worker may still be running it.
 func (ts *taskTable) abandon(t *task) {
 	if w := t.worker(); w != nil {
-		w.abandoned[t.Run] = t
+		w.abandon(t)
 	}
 	ts.lifecycle.GraceExpired(&t.Task, ts.loop.now())
 	ts.loop.applyLifecycleEffects()

@@ -1,14 +1,11 @@
 package service
 
 import (
-	"cmp"
-	"errors"
 	"maps"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -42,10 +39,7 @@ func (n *Node) endJob(j *job) {
 	n.envs.endJob(j)
 	n.lifecycle.JobGone(&j.Job, n.loop.now())
 	for _, t := range j.sortedTemplates() {
-		if t.code != nil {
-			n.dir.Drop(t.code)
-			t.code = nil
-		}
+		n.templates.dropCode(t)
 	}
 	n.workers.forgetJob(j)
 	n.jobs.remove(j)
@@ -85,7 +79,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.streams.readerGone(s) // Peers must be told before the end of the job closes its links.
 			n.jobs.driverGone(s.job, err)
 		default:
-			w.session, w.overflowed = nil, errors.Is(err, wire.ErrSlowPeer)
+			w.onSessionClosed(err)
 			if !s.goodbye && !s.conn.ReadToEnd() {
 				w.FramesLost()
 			}
@@ -105,9 +99,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 // Then the forwarded tasks are retried, and the results that were stored on the peer are reconstructed.
 func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	j, s := l.job, l.session
-	j.unlink(l)
-	j.noteClosed(l)
-	l.session = nil
+	l.onClosed()
 	n.peers.backOff(j, l.node)
 	for _, answer := range l.queries.waiting {
 		close(answer)
@@ -117,7 +109,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		l.SetShutDown()
 	}
 	for _, a := range actorsAt(l) {
-		a.drained = l.Spares(&a.Actor)
+		a.noteHostLost(l)
 	}
 	n.fencer.nodeLost(l)
 	if mayHaveRecords {
@@ -126,7 +118,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		n.transfers.searchDetached(l, cause)
 		n.reborrower.linkEnded(l, cause)
 	}
-	n.actors.linkEnded(l, cause)
+	n.remoteActors.rerouteCalls(l, cause)
 	n.spillback.nodeLost(l, cause)
 	n.remote.nodeLost(l, cause)
 	n.groups.nodeLost(l)
@@ -201,7 +193,7 @@ func (n *Node) workerEnded(wid id.Worker, exit workerpool.ExitReason) {
 		return
 	}
 	if exit.Cause == workerpool.CauseZygote {
-		w.killed = cmp.Or(w.killed, string(exit.Cause)) // The worker's tasks are not to blame.
+		w.noteKilled(string(exit.Cause)) // The worker's tasks are not to blame.
 		n.workers.retireOrphans()
 	}
 	if w.Tasks() == 0 && len(w.Actors()) == 0 {

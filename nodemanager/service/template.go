@@ -85,3 +85,48 @@ func (t *template) retriable(errorNames []string) bool {
 	}
 	return o.GetRetryExceptions()
 }
+
+// refuse makes later submissions fail with e.
+func (t *template) refuse(e *mobulav1.ErrorValue) { t.refused = e }
+
+// relayRefusal is like refuse, for a refusal by the nodes to which this node relays the tasks. Such a refusal expires.
+func (t *template) relayRefusal(e *mobulav1.ErrorValue) {
+	t.refused, t.routing.refusals.relayed = e, true
+}
+
+// forgetRelayedRefusal reverses relayRefusal.
+func (t *template) forgetRelayedRefusal() {
+	if t.routing.refusals.relayed {
+		t.refused, t.routing.refusals.relayed = nil, false
+	}
+}
+
+// countIn makes the template's tasks count towards the progress of a function.
+func (t *template) countIn(f *activity.Function) { t.progress = f }
+
+// shrink frees the larger parts of a template after its last use. Listings of finished tasks still refer to the
+// template, but do not need its frame or its counts.
+func (t *template) shrink() {
+	t.key, t.frame, t.progress = "", &mobulav1.Template{Id: t.number, Class: t.frame.GetClass()}, nil
+}
+
+// beginDecision discards an earlier postponement, before the nodes of the tasks are chosen again.
+func (r *templateRouting) beginDecision() { r.undecided = false }
+
+// postpone makes the tasks wait until it is known where they will run. why is the reason that users see.
+func (r *templateRouting) postpone(spec *scheduler.Spec, why string) {
+	r.undecided, spec.UnmetConstraint = true, why
+}
+
+// targetOnly makes node the only other node that may run the tasks.
+func (r *templateRouting) targetOnly(node id.Node) { r.targets = []id.Node{node} }
+
+// addTarget adds a node to those that may run the tasks.
+func (r *templateRouting) addTarget(node id.Node) {
+	if !slices.Contains(r.targets, node) {
+		r.targets = append(r.targets, node)
+	}
+}
+
+// clearTargets lets any node run the tasks.
+func (r *templateRouting) clearTargets() { r.targets = nil }

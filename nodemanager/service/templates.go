@@ -52,7 +52,7 @@ func (tp *templateTable) onTemplate(s *session, m *mobulav1.Template) error {
 			return &wire.ProtocolError{Reason: fmt.Sprintf("template %d is unregistered, but was not registered", m.GetId())}
 		}
 		if s.link != nil {
-			delete(s.link.offered, s.templates[at])
+			s.link.endOffer(s.templates[at])
 		}
 		tp.release(s.templates[at])
 		s.templates[at] = nil
@@ -70,7 +70,7 @@ func (tp *templateTable) onTemplate(s *session, m *mobulav1.Template) error {
 	}
 	sweepResources(tp.shared)
 	t := tp.intern(s, m)
-	t.uses++
+	tp.retain(t)
 	if s.link != nil && t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		tp.spillback.onRemoteTemplate(s, t, uint32(at+1))
 	}
@@ -100,6 +100,9 @@ func (tp *templateTable) sessionGone(s *session) {
 	s.templates = nil
 }
 
+// retain adds one use of a template. The caller must release it.
+func (*templateTable) retain(t *template) { t.uses++ }
+
 // release drops one use of a template. After the last use, the template and its code are freed on this node, in its workers and on its peers.
 func (tp *templateTable) release(t *template) {
 	if t.uses--; t.uses > 0 {
@@ -112,32 +115,25 @@ func (tp *templateTable) release(t *template) {
 	t.routing.refusals.stop()
 	for _, c := range t.routing.classes {
 		tp.sched.Forget(c)
-		delete(t.job.spillback.selection.unplaceable, c)
+		t.job.spillback.selection.forgetUnplaceable(c)
 	}
-	if t.code != nil {
-		tp.dir.Drop(t.code)
-		t.code = nil
-	}
+	tp.dropCode(t)
 	for _, w := range tp.workers.all() {
 		// A worker that may still run an abandoned task keeps the template. That worker exits soon.
 		if s := w.session; s != nil && s.sent[t.number] && len(w.abandoned) == 0 {
-			delete(s.sent, t.number)
+			s.forgetTemplate(t)
 			tp.loop.send(s, mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: t.number})
 		}
 	}
 	for _, l := range t.job.links {
 		tp.releaseNumber(l, t)
 	}
-	// Listings of finished tasks still refer to the template, but do not need its frame or its counts.
-	t.key, t.frame, t.progress = "", &mobulav1.Template{Id: t.number, Class: t.frame.GetClass()}, nil
+	t.shrink()
 }
 
 // releaseNumber unregisters a freed template at a peer.
 func (tp *templateTable) releaseNumber(l *link, t *template) {
-	delete(l.capacity, t)
-	if number := l.numbers[t]; number != 0 {
-		delete(l.numbers, t)
-		l.freeNumbers = append(l.freeNumbers, number)
+	if number := l.forgetTemplate(t); number != 0 {
 		tp.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: number})
 	}
 }
@@ -187,18 +183,18 @@ func (tp *templateTable) intern(s *session, m *mobulav1.Template) *template {
 		t.retries = 0
 	}
 	if reason := tp.validate(t, j); reason != "" {
-		t.refused = &mobulav1.ErrorValue{
+		t.refuse(&mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: reason, Function: t.name,
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		}
+		})
 	} else if r, err := parseRuntimeEnv(o.GetRuntimeEnv()); err != nil {
-		t.refused = refusedRuntimeEnv(t, err)
+		t.refuse(refusedRuntimeEnv(t, err))
 	} else if reason := r.notForNode(); reason != "" && t.language == mobulav1.Language_LANGUAGE_TYPESCRIPT {
-		t.refused = refusedRuntimeEnv(t, errors.New(reason))
+		t.refuse(refusedRuntimeEnv(t, errors.New(reason)))
 	} else if e := tp.classify(t, j); e != nil {
-		t.refused = e
+		t.refuse(e)
 	} else if e := tp.holdCode(s, t); e != nil {
-		t.refused = e
+		t.refuse(e)
 	}
 	t.lifecycle = lifecycleSpec(t, &tp.limits)
 	j.templates.byKey[t.key], j.templates.byNumber[t.number] = t, t
@@ -228,4 +224,12 @@ func (tp *templateTable) holdCode(s *session, t *template) *mobulav1.ErrorValue 
 	tp.overflow.keep(jobOf(o), o.Value())
 	t.code = o
 	return nil
+}
+
+// dropCode reverses holdCode. It does nothing if the template holds no code.
+func (tp *templateTable) dropCode(t *template) {
+	if t.code != nil {
+		tp.dir.Drop(t.code)
+		t.code = nil
+	}
 }

@@ -19,7 +19,7 @@ func noLabel(label, expression string) string {
 // because a node with that label may join.
 func (tp *templateTable) locate(t *template, j *job, spec *scheduler.Spec) *mobulav1.ErrorValue {
 	o := t.options
-	t.routing.undecided = false
+	t.routing.beginDecision()
 	if label, expression := labels.Unmet(tp.labels, o.GetLabelSelector()); label != "" && !labels.MeetsAny(tp.labels, o.GetFallbackStrategy()) {
 		spec.UnmetConstraint = noLabel(label, expression)
 	}
@@ -33,7 +33,7 @@ func (tp *templateTable) locate(t *template, j *job, spec *scheduler.Spec) *mobu
 	case *mobulav1.SchedulingStrategy_Spread:
 		t.routing.spread = k.Spread && tp.cfg.Network != nil && !t.routing.localOnly
 		if t.routing.spread && !t.job.spillback.spread.ready {
-			t.routing.undecided, spec.UnmetConstraint = true, "the job is being connected to other nodes"
+			t.routing.postpone(spec, "the job is being connected to other nodes")
 			tp.spillback.connectForSpread(t.job)
 		}
 	case *mobulav1.SchedulingStrategy_NodeLabels_:
@@ -54,7 +54,8 @@ func (tp *templateTable) locateAt(t *template, spec *scheduler.Spec, wanted id.N
 	case t.routing.noNode != nil:
 		return t.routing.noNode
 	case tp.cfg.Network != nil && !t.routing.localOnly && !t.routing.anywhere:
-		t.routing.targets, spec.UnmetConstraint = []id.Node{wanted}, fmt.Sprintf("it must run on node %v", wanted)
+		t.routing.targetOnly(wanted)
+		spec.UnmetConstraint = fmt.Sprintf("it must run on node %v", wanted)
 	case !soft:
 		return (&noNodeError{node: wanted}).refusal(t)
 	}

@@ -28,7 +28,7 @@ func (tl *timeLimiter) start(t *task) {
 	if limit == 0 || handle == 0 || tl.running.slot(handle).limit != nil {
 		return
 	}
-	tl.running.slot(handle).limit = time.AfterFunc(limit, func() {
+	tl.running.slot(handle).startLimit(limit, func() {
 		tl.loop.locked(func() {
 			if tl.running.get(handle) == t && !tl.loop.closing() {
 				tl.expire(t, limit)

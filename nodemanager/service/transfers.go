@@ -98,8 +98,8 @@ func (ow *ownerTransfers) begin(l *link, lost *session, cause *mobulav1.ErrorVal
 			continue
 		}
 		b.state.Apply(ownertransfer.OwnerLost)
-		ow.suspend(o, b)
-		x.objects, wanted = append(x.objects, o), append(wanted, oid)
+		ow.include(x, o, b)
+		wanted = append(wanted, oid)
 	}
 	ow.loop.applyLifecycleEffects()
 	ow.loop.goBackground(func() {
@@ -132,11 +132,17 @@ func (ow *ownerTransfers) activate(l *link, cause *mobulav1.ErrorValue, objects 
 	return x
 }
 
+// include suspends an object, and makes it part of a transfer.
+func (ow *ownerTransfers) include(x *ownerTransfer, o *ownership.Object, b *borrowedObject) {
+	ow.suspend(o, b)
+	x.objects = append(x.objects, o)
+}
+
 // suspend separates an object from its lost owner. If its bytes were on that node, it becomes pending again. If it is the handle of an
 // actor, the actor's calls wait.
 func (ow *ownerTransfers) suspend(o *ownership.Object, b *borrowedObject) {
 	ow.remote.forget(o.ID)
-	b.requested = true // There is no node to ask.
+	b.suppressRequests()
 	if v := o.Value(); v != nil && v.Stored {
 		ow.dir.MarkLost(o)
 		ow.dir.Drop(o) // MarkLost has added a hold for a producer, and this node has none.

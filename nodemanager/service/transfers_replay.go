@@ -144,6 +144,6 @@ func (ow *ownerTransfers) acquireTemplate(x *ownerTransfer, m *mobulav1.Template
 	}
 	delete(m.GetOptions().GetEnv(), timeLimitGuard)
 	tmpl := ow.templates.intern(x.submitter, m)
-	tmpl.uses++
+	ow.templates.retain(tmpl)
 	return tmpl
 }

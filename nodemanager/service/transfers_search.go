@@ -106,8 +106,7 @@ func (ow *ownerTransfers) otherJobOf(o *ownership.Object, j *job) *job {
 func (ow *ownerTransfers) restoreHandle(x *ownerTransfer, oid id.Object, lost *link) {
 	o := ow.dir.Lookup(oid)
 	if o == nil {
-		b := &borrowedObject{job: lost.job}
-		o, b.object.Producer = &b.object, b
+		o = &newBorrowedObject(lost.job, false).object
 		if err := ow.dir.Create(o, oid); err != nil {
 			panic("invariant: " + err.Error())
 		}

@@ -1,10 +1,12 @@
 package service
 
 import (
+	"errors"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -51,3 +53,44 @@ func (w *worker) pid() int32 {
 	}
 	return int32(w.process.PID())
 }
+
+// onProcessStarted records the worker's process. The goroutine that has started the process and the goroutine that
+// serves its session both call it, in either order.
+func (w *worker) onProcessStarted(p process) {
+	if w.process == nil {
+		w.process = p
+	}
+}
+
+// onSessionOpened makes the worker ready.
+func (w *worker) onSessionOpened(s *session, h *mobulav1.Hello) {
+	w.session, w.ready, w.reportsStarts = s, true, h.GetReportsStarts()
+}
+
+// onSessionClosed separates the worker from its session, which has closed with err.
+func (w *worker) onSessionClosed(err error) {
+	w.session, w.overflowed = nil, errors.Is(err, wire.ErrSlowPeer)
+}
+
+// noteKilled records why the worker was killed. The first reason is kept.
+func (w *worker) noteKilled(why string) {
+	if w.killed == "" {
+		w.killed = why
+	}
+}
+
+// beginRevoke notes that the worker is asked to give back the tasks that are queued in a lane.
+func (w *worker) beginRevoke(l *scheduler.Lane) { w.revoking[l.Number()] = l }
+
+// endRevoke notes the worker's answer to a Revoke. It returns the lane, or nil if the worker was not asked.
+func (w *worker) endRevoke(lane uint32) *scheduler.Lane {
+	l := w.revoking[lane]
+	delete(w.revoking, lane)
+	return l
+}
+
+// abandon notes that the node no longer waits for a task that the worker may still run.
+func (w *worker) abandon(t *task) { w.abandoned[t.Run] = t }
+
+// forgetAbandoned notes that an abandoned task no longer runs.
+func (w *worker) forgetAbandoned(handle uint64) { delete(w.abandoned, handle) }

@@ -85,9 +85,7 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 				wt.sched.WorkerStartFailed(sw, wt.loop.now())
 				return
 			}
-			if w.process == nil {
-				w.process = p
-			}
+			w.onProcessStarted(p)
 			switch { // Apply what was requested before the process existed.
 			case w.killed != "":
 				wt.kill(w, w.killed)
@@ -134,9 +132,7 @@ func (wt *workerTable) crashError(w *worker, exit workerpool.ExitReason) *mobula
 
 // kill kills a worker's process at once.
 func (wt *workerTable) kill(w *worker, why string) {
-	if w.killed == "" {
-		w.killed = why
-	}
+	w.noteKilled(why)
 	if w.process == nil {
 		return
 	}

@@ -1,0 +1,93 @@
+package service
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+// returnResult turns a result of a forwarded task that has failed on this node into a borrowed object, and reports
+// whether it did. The owner may run the task elsewhere, so local waiters must get the outcome from the owner.
+func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []byte) bool {
+	switch l := t.from.link; {
+	case l == nil || l.session == nil || o.Value() != nil:
+		return false
+	case o.Producer != t: // The task has reached this node a second time, and its other copy has taken the result.
+		return false
+	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
+		return ro.returnFunctionResult(l, t, o, failure)
+	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.extras().returned:
+		return ro.returnCallResult(l, t, o, failure)
+	default:
+		return false
+	}
+}
+
+// returnFunctionResult is returnResult for a function. The result is borrowed if adoptResult has adopted it, or if the
+// task was declined and something on this node holds the result.
+func (ro *remoteObjects) returnFunctionResult(l *link, t *task, o *ownership.Object, failure []byte) bool {
+	borrow := t.hasAdopted(o) || !heldOnlyBy(t.from, o) && declines(errorvalue.Decode(failure))
+	if !borrow {
+		return false
+	}
+	t.markReturned()
+	answer := ro.withdrawResult(l, t, o, failure)
+	ro.borrowResult(l, t, o)
+	ro.answers.sendInOrder(l.session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
+	ro.awaitOwner(o)
+	return true
+}
+
+// returnCallResult is returnResult for a declined call of an actor. It always answers the peer. The result is borrowed
+// if adoptResult has adopted it, or if something on this node holds it.
+func (ro *remoteObjects) returnCallResult(l *link, t *task, o *ownership.Object, failure []byte) bool {
+	borrow := t.hasAdopted(o) || !heldOnlyBy(t.from, o)
+	ro.answers.queueDecline(l.session, ro.withdrawResult(l, t, o, failure))
+	if borrow {
+		ro.borrowResult(l, t, o)
+		ro.awaitOwner(o)
+	}
+	return borrow
+}
+
+// withdrawResult withdraws a result from the peer's session. It returns the answer that the caller must send instead.
+func (ro *remoteObjects) withdrawResult(l *link, t *task, o *ownership.Object, failure []byte) *mobulav1.Result {
+	m := &ro.scratchSubmit
+	resetSubmit(m)
+	if err := m.UnmarshalVTUnsafe(t.raw); err != nil {
+		panic("invariant: decode a spec that was decoded before: " + err.Error())
+	}
+	ro.dir.Withdraw(o, l.session.id)
+	return &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure}
+}
+
+// borrowResult makes a result a borrowed object, and holds it at the peer.
+func (ro *remoteObjects) borrowResult(l *link, t *task, o *ownership.Object) {
+	o.Producer = &borrowedObject{job: t.tmpl.job}
+	ro.track(l, o)
+	ro.hold(o.ID)
+}
+
+// awaitOwner requests the outcome of a returned result, and drops the hold that this node had as its producer.
+func (ro *remoteObjects) awaitOwner(o *ownership.Object) {
+	ro.requestFromOwner(o)
+	ro.dir.Drop(o)
+}
+
+// declineIfOwn declines a peer's submission if it is a call that this node has forwarded, and reports whether it did.
+// actors_route.go describes when that happens.
+func (ro *remoteObjects) declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool {
+	if len(m.GetActorId()) != id.TaskSize {
+		return false
+	}
+	a := ro.actors.get(id.Actor(m.GetActorId()))
+	if a == nil || !a.route.noteCameBack(id.Task(m.GetTaskId())) {
+		return false
+	}
+	decline := errorvalue.Encode(callDecline())
+	for i := range results {
+		ro.answers.sendInOrder(s, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: i, Value: decline})
+	}
+	return true
+}
