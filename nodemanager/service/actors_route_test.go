@@ -184,8 +184,8 @@ func TestANewHostDoesNotRunACallBeforeThoseThatItHasReturnedToTheNewOwner(t *tes
 		handle := n.dir.Lookup(c.actor.object(0))
 		b, _ := handle.Producer.(*borrowedObject)
 		b.state.Apply(ownertransfer.DetachedOwnerLost)
-		search = n.transfers.activate(n.remote.upstreamOf(handle), routeLost(), handle)
-		n.transfers.suspend(handle, b)
+		search = n.ownerTransfers.activate(n.remote.upstreamOf(handle), routeLost(), handle)
+		n.ownerTransfers.suspend(handle, b)
 		holders, _ := handle.Holders()
 		toOwner = n.loop.session(holders[0]).link
 	})
@@ -198,7 +198,7 @@ func TestANewHostDoesNotRunACallBeforeThoseThatItHasReturnedToTheNewOwner(t *tes
 	relay.locked(func(n *Node) { // The relay forwards the first call before it can get the constructor.
 		c.nodes["third"].takeOver(c.actor, "origin")
 		n.resolver.onFoundAt(toOwner, n.dir.Lookup(c.actor.object(0)), nil, new(mobulav1.ActorFound))
-		n.transfers.failUnowned(search)
+		n.ownerTransfers.failUnowned(search)
 	})
 	c.nodes["third"].awaitCalls(c.actor, 1)
 	host := relay.worker()

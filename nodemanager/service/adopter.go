@@ -23,15 +23,15 @@ const adoptionsMax = 1 << 16
 //   - Any other frame that names the object pauses the session until the search has finished.
 type adopter struct {
 	*shared
-	loop         *eventLoop
-	actors       *actorTable
-	tasks        *taskTable
-	objects      *objectTable
-	peers        *peerLinks
-	remote       *remoteObjects
-	remoteActors *remoteActors
-	resolver     *actorResolver
-	transfers    *ownerTransfers
+	loop           *eventLoop
+	actors         *actorTable
+	tasks          *taskTable
+	objects        *objectTable
+	peers          *peerLinks
+	remote         *remoteObjects
+	remoteActors   *remoteActors
+	resolver       *actorResolver
+	ownerTransfers *ownerTransfers
 }
 
 // reconnection is the state of a session whose driver may have earlier and later sessions.

@@ -92,7 +92,7 @@ func (ad *adopter) reroute(s *session, handle id.Object) (done bool) {
 			done = true
 		} else if a := ad.remoteActors.ofHandle(x.object); a == nil || len(a.InFlight()) == 0 {
 			done = true
-			ad.transfers.search(x.object, s.job, x.link, routeLost())
+			ad.ownerTransfers.search(x.object, s.job, x.link, routeLost())
 		}
 	})
 	return done

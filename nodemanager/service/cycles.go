@@ -46,13 +46,13 @@ type jobCycles struct {
 // watchJobs, searchJob, answerPeer, spread and askPeer run without the lock.
 type cycleFinder struct {
 	*shared
-	loop      *eventLoop
-	jobs      *jobTable
-	queries   *queryServer
-	actors    *actorTable
-	peers     *peerLinks
-	remote    *remoteObjects
-	transfers *ownerTransfers
+	loop           *eventLoop
+	jobs           *jobTable
+	queries        *queryServer
+	actors         *actorTable
+	peers          *peerLinks
+	remote         *remoteObjects
+	ownerTransfers *ownerTransfers
 
 	serve func(s *session, q *mobulav1.Query, r *mobulav1.Reply) // nil until FindActorCycles is called
 }
@@ -193,7 +193,7 @@ func (cf *cycleFinder) askPeer(ctx context.Context, l *link, request cycleReques
 
 // summarize fails while some objects await an owner, because this node has no holds on them at any peer.
 func (cf *cycleFinder) summarize(j *job) (summary ownership.Summary, ok bool) {
-	if j.Ended() || cf.transfers.underWay() {
+	if j.Ended() || cf.ownerTransfers.underWay() {
 		return summary, false
 	}
 	view := cf.viewOf(j, cf.liveActors())

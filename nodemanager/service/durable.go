@@ -44,7 +44,7 @@ type durableActors struct {
 	peers          *peerLinks
 	spillback      *spillback
 	detachedGroups *detachedGroups
-	transfers      *ownerTransfers
+	ownerTransfers *ownerTransfers
 	files          *durableFiles
 
 	used   bool           // this node has owned or run a durable actor

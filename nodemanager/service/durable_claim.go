@@ -185,7 +185,7 @@ func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord, 
 func (da *durableActors) restartOwnerless(o *ownerlessActor, j *job, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue) {
 	da.jobs.add(j)
 	da.jobs.recordStart(j, &o.hello)
-	if !da.transfers.restartDurable(j, o, aid, incarnation, cause) {
+	if !da.ownerTransfers.restartDurable(j, o, aid, incarnation, cause) {
 		da.forget(aid)
 	}
 	da.jobs.driverGone(j, nil)

@@ -71,7 +71,7 @@ type Node struct {
 	lineageRecords *lineageRecords
 	resolver       *actorResolver
 	fencer         *fencer
-	transfers      *ownerTransfers
+	ownerTransfers *ownerTransfers
 	reborrower     *reborrower
 	durableFiles   *durableFiles
 	durable        *durableActors

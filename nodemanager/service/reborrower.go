@@ -27,13 +27,13 @@ const reborrowMax = 10_000
 // ask, linkTowardsDriver and answer run without the lock.
 type reborrower struct {
 	*shared
-	loop         *eventLoop
-	objects      *objectTable
-	actors       *actorTable
-	peers        *peerLinks
-	remote       *remoteObjects
-	remoteActors *remoteActors
-	transfers    *ownerTransfers
+	loop           *eventLoop
+	objects        *objectTable
+	actors         *actorTable
+	peers          *peerLinks
+	remote         *remoteObjects
+	remoteActors   *remoteActors
+	ownerTransfers *ownerTransfers
 
 	unsent map[*link]*reborrowing // the objects that each peer has named during the current event
 }
@@ -69,7 +69,7 @@ func (rb *reborrower) ownerLost(l *link, cause *mobulav1.ErrorValue, objects []*
 		}
 		if v := o.Value(); v == nil || v.Stored || mayBeHandle(o) {
 			if r == nil {
-				r = &reborrowing{transfer: rb.transfers.activate(l, cause)}
+				r = &reborrowing{transfer: rb.ownerTransfers.activate(l, cause)}
 			}
 			b.loss = lostWithNodeError(o, l, cause)
 			rb.add(r, o, b)
@@ -100,7 +100,7 @@ func (rb *reborrower) onNamed(l *link, o *ownership.Object) {
 	}
 	r := rb.unsent[l]
 	if r == nil {
-		r = &reborrowing{transfer: rb.transfers.activate(l, routeLost())}
+		r = &reborrowing{transfer: rb.ownerTransfers.activate(l, routeLost())}
 		rb.unsent[l] = r
 		rb.loop.goBackground(func() {
 			rb.loop.locked(func() { delete(rb.unsent, l) })
@@ -126,7 +126,7 @@ func mayBeHandle(o *ownership.Object) bool {
 func (rb *reborrower) add(r *reborrowing, o *ownership.Object, b *borrowedObject) {
 	b.state.Apply(ownertransfer.OwnerLost)
 	b.reborrows++
-	rb.transfers.include(r.transfer, o, b)
+	rb.ownerTransfers.include(r.transfer, o, b)
 	r.asked = append(r.asked, b)
 }
 
@@ -205,7 +205,7 @@ func (rb *reborrower) release(l *link, o *ownership.Object) {
 
 // end fails the objects of a request that have found no upstream. The calls of a dead actor report its original cause of death again.
 func (rb *reborrower) end(r *reborrowing) {
-	rb.transfers.failUnowned(r.transfer)
+	rb.ownerTransfers.failUnowned(r.transfer)
 	for _, b := range r.asked {
 		if b.reborrows--; b.reborrows == 0 {
 			b.loss = nil

@@ -32,7 +32,7 @@ func (n *Node) stopUndetached(j *job) {
 
 // endJob stops and frees everything that a job has on this node.
 func (n *Node) endJob(j *job) {
-	n.transfers.handOver(j)
+	n.ownerTransfers.handOver(j)
 	n.lifecycle.JobEnding(&j.Job, n.actors.ofJob(j), n.loop.now())
 	n.spillback.endJob(j)
 	n.groups.removeAllOf(j)
@@ -113,9 +113,9 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	}
 	n.fencer.nodeLost(l)
 	if mayHaveRecords {
-		n.transfers.begin(l, s, cause)
+		n.ownerTransfers.begin(l, s, cause)
 	} else {
-		n.transfers.searchDetached(l, cause)
+		n.ownerTransfers.searchDetached(l, cause)
 		n.reborrower.linkEnded(l, cause)
 	}
 	n.remoteActors.rerouteCalls(l, cause)

@@ -27,7 +27,7 @@ type componentRules struct {
 }
 
 // wiringFile creates the components, and so may set their fields.
-const wiringFile = "wire.go"
+const wiringFile = "components.go"
 
 // nodeTakers lists the functions that take a *Node in order to create it.
 var nodeTakers = []string{"newNode", "openPool"}

@@ -184,7 +184,7 @@ func checkTransfers(n *Node) error {
 	}
 	var errs []error
 	inTransfer := make(map[*ownership.Object]bool)
-	for _, x := range n.transfers.active {
+	for _, x := range n.ownerTransfers.active {
 		errs = append(errs, ownertransfer.CheckTransfer(&x.machine))
 		for _, o := range x.objects {
 			inTransfer[o] = true
@@ -260,7 +260,7 @@ func (c *threeNodes) lose(t *testing.T, nodes []string, objects ...id.Object) {
 	answer()
 	wait.UntilMet(t, func() (why string) {
 		origin.locked(func(n *Node) {
-			if len(n.transfers.active) > 0 {
+			if len(n.ownerTransfers.active) > 0 {
 				why = "a transfer has not ended"
 			}
 		})

@@ -10,31 +10,31 @@ import (
 
 // replayTarget is the ownertransfer.Node on which one transfer replays its records.
 type replayTarget struct {
-	transfers *ownerTransfers
-	transfer  *ownerTransfer
+	ownerTransfers *ownerTransfers
+	transfer       *ownerTransfer
 }
 
 // Has implements ownertransfer.Node.
-func (r replayTarget) Has(oid id.Object) bool { return r.transfers.has(oid) }
+func (r replayTarget) Has(oid id.Object) bool { return r.ownerTransfers.has(oid) }
 
 // InOtherTransfer implements ownertransfer.Node.
 func (r replayTarget) InOtherTransfer(oid id.Object) bool {
-	return r.transfers.inOtherTransfer(r.transfer, oid)
+	return r.ownerTransfers.inOtherTransfer(r.transfer, oid)
 }
 
 // PutValue implements ownertransfer.Node.
 func (r replayTarget) PutValue(oid id.Object, value []byte) bool {
-	return r.transfers.replayValue(r.transfer, oid, value)
+	return r.ownerTransfers.replayValue(r.transfer, oid, value)
 }
 
 // ResubmitTask implements ownertransfer.Node.
 func (r replayTarget) ResubmitTask(tid id.Task, m *mobulav1.Template, spec []byte) bool {
-	return r.transfers.replayTask(r.transfer, tid, m, spec)
+	return r.ownerTransfers.replayTask(r.transfer, tid, m, spec)
 }
 
 // RestartActor implements ownertransfer.Node.
 func (r replayTarget) RestartActor(aid id.Actor, incarnation uint32, m *mobulav1.Template, spec []byte) bool {
-	return r.transfers.replayActor(r.transfer, aid, incarnation, m, spec)
+	return r.ownerTransfers.replayActor(r.transfer, aid, incarnation, m, spec)
 }
 
 // has reports whether this node knows an object that does not wait for a new owner.

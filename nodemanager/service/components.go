@@ -1,0 +1,592 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+)
+
+// wire creates the components, lowest layer first. stop cancels the context of the node.
+//
+//nolint:funlen // It is a list without branches, with one line for each link.
+func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
+	n.loop = &eventLoop{
+		shared:   n.shared,
+		stop:     stop,
+		sessions: make(map[ownership.Session]*session),
+	}
+	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, nodeLock{n.loop}, n.log)
+	n.status = &nodeStatus{
+		shared:   n.shared,
+		reserved: make(chan struct{}, 1),
+		recorder: n.recorder,
+	}
+	n.fanout = stateapi.NewPeers(n.ctx, n.id, n.stateDialer(), n.limits.peer, n.recorder, nodeLock{n.loop})
+	n.artifacts = artifact.New(artifact.Config{
+		NodeDir:  n.directory(),
+		Logger:   n.log,
+		Archiver: archiver,
+		Connect:  func(node id.Node, address string) artifact.Peer { return n.transferClient(node, address) },
+	})
+	n.running = new(runningTasks)
+	n.history = newTaskHistory(n.loop, n.running)
+	n.activity = newActivityRecorder(n.shared, n.loop, n.running, n.history)
+	n.events = &eventLog{
+		shared: n.shared,
+		loop:   n.loop,
+		recent: activity.NewRing[*mobulav1.EventInfo](eventsMax),
+	}
+	n.tracing = &taskTracer{
+		shared:  n.shared,
+		loop:    n.loop,
+		running: n.running,
+	}
+	n.jobs = &jobTable{
+		shared:    n.shared,
+		events:    n.events,
+		loop:      n.loop,
+		recorder:  n.recorder,
+		artifacts: n.artifacts,
+		byID:      make(map[id.Job]*job),
+	}
+	n.problems = &problemBoard{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		events:   n.events,
+		jobs:     n.jobs,
+	}
+	n.overflow = &overflowStore{
+		shared: n.shared,
+		loop:   n.loop,
+		jobs:   n.jobs,
+		places: make(map[*ownership.Value]batchPlace),
+	}
+	n.storage = &storeDriver{
+		shared:   n.shared,
+		problems: n.problems,
+		loop:     n.loop,
+		overflow: n.overflow,
+		reads:    make(map[id.Object][]func()),
+	}
+	n.queries = &queryServer{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+	}
+	n.answers = &answerPacer{
+		shared:   n.shared,
+		loop:     n.loop,
+		overflow: n.overflow,
+	}
+	n.objects = &objectTable{
+		shared:   n.shared,
+		loop:     n.loop,
+		overflow: n.overflow,
+		storage:  n.storage,
+		answers:  n.answers,
+	}
+	n.workers = &workerTable{
+		shared:      n.shared,
+		loop:        n.loop,
+		byID:        make(map[id.Worker]*worker),
+		startErrors: make(map[id.Job]*mobulav1.ErrorValue),
+	}
+	n.usage = &usageSampler{
+		shared:   n.shared,
+		loop:     n.loop,
+		activity: n.activity,
+		events:   n.events,
+		workers:  n.workers,
+		series:   activity.NewSeries(),
+	}
+	n.output = &workerOutput{
+		shared:  n.shared,
+		loop:    n.loop,
+		workers: n.workers,
+	}
+	n.oomHost = &oomHost{
+		shared:  n.shared,
+		loop:    n.loop,
+		running: n.running,
+		workers: n.workers,
+	}
+	n.oom = oom.New(n.cfg.Memory, nodeLock{n.loop}, n.oomHost, n.log)
+	n.envs = &envBuilder{
+		shared:    n.shared,
+		loop:      n.loop,
+		artifacts: n.artifacts,
+		workers:   n.workers,
+	}
+	n.templates = &templateTable{
+		shared:    n.shared,
+		loop:      n.loop,
+		overflow:  n.overflow,
+		artifacts: n.artifacts,
+		objects:   n.objects,
+		workers:   n.workers,
+		envs:      n.envs,
+	}
+	n.timeLimits = &timeLimiter{
+		shared:  n.shared,
+		loop:    n.loop,
+		running: n.running,
+	}
+	n.tasks = &taskTable{
+		shared:    n.shared,
+		activity:  n.activity,
+		loop:      n.loop,
+		running:   n.running,
+		history:   n.history,
+		jobs:      n.jobs,
+		objects:   n.objects,
+		envs:      n.envs,
+		templates: n.templates,
+		children:  make(map[uint64][]*task),
+		paused:    make(map[*task]*time.Timer),
+	}
+	n.streams = &streamRouter{
+		shared:  n.shared,
+		loop:    n.loop,
+		running: n.running,
+		storage: n.storage,
+		objects: n.objects,
+		workers: n.workers,
+	}
+	n.actors = &actorTable{
+		shared:    n.shared,
+		loop:      n.loop,
+		answers:   n.answers,
+		recorder:  n.recorder,
+		jobs:      n.jobs,
+		objects:   n.objects,
+		templates: n.templates,
+		tasks:     n.tasks,
+		byID:      make(map[id.Actor]*actor),
+		created:   make(chan struct{}, 1),
+	}
+	n.peers = &peerLinks{
+		shared:      n.shared,
+		loop:        n.loop,
+		storage:     n.storage,
+		jobs:        n.jobs,
+		unavailable: make(map[id.Node]string),
+		bulk:        make(map[id.Node]bulkClient),
+	}
+	n.reachability = &reachabilityProber{
+		shared:   n.shared,
+		loop:     n.loop,
+		problems: n.problems,
+		peers:    n.peers,
+		suspects: make(map[id.Node]bool),
+	}
+	n.shipper = &codeShipper{
+		shared:    n.shared,
+		loop:      n.loop,
+		artifacts: n.artifacts,
+		queries:   n.queries,
+		peers:     n.peers,
+	}
+	n.groupSearch = &groupSearch{
+		shared: n.shared,
+		loop:   n.loop,
+		jobs:   n.jobs,
+		fanout: n.fanout,
+		peers:  n.peers,
+	}
+	n.locations = &locationTracker{
+		shared:    n.shared,
+		loop:      n.loop,
+		objects:   n.objects,
+		peers:     n.peers,
+		byID:      make(map[id.Object]*trackedValue),
+		downloads: make(map[*pull]struct{}),
+	}
+	n.remote = &remoteObjects{
+		shared:    n.shared,
+		loop:      n.loop,
+		overflow:  n.overflow,
+		answers:   n.answers,
+		storage:   n.storage,
+		objects:   n.objects,
+		actors:    n.actors,
+		peers:     n.peers,
+		locations: n.locations,
+		byID:      make(map[id.Object]*remoteObject),
+		lenders:   make(map[*ownership.Object]*link),
+	}
+	n.remoteActors = &remoteActors{
+		shared:  n.shared,
+		loop:    n.loop,
+		answers: n.answers,
+		objects: n.objects,
+		actors:  n.actors,
+		remote:  n.remote,
+	}
+	n.reconstruction = &reconstructor{
+		shared:    n.shared,
+		loop:      n.loop,
+		objects:   n.objects,
+		templates: n.templates,
+		tasks:     n.tasks,
+		actors:    n.actors,
+		remote:    n.remote,
+	}
+	n.spillback = &spillback{
+		shared:         n.shared,
+		loop:           n.loop,
+		tracing:        n.tracing,
+		jobs:           n.jobs,
+		objects:        n.objects,
+		templates:      n.templates,
+		tasks:          n.tasks,
+		streams:        n.streams,
+		actors:         n.actors,
+		peers:          n.peers,
+		remote:         n.remote,
+		remoteActors:   n.remoteActors,
+		reconstruction: n.reconstruction,
+	}
+	n.groups = &placementGroups{
+		shared:    n.shared,
+		loop:      n.loop,
+		recorder:  n.recorder,
+		status:    n.status,
+		jobs:      n.jobs,
+		queries:   n.queries,
+		tasks:     n.tasks,
+		actors:    n.actors,
+		peers:     n.peers,
+		spillback: n.spillback,
+		search:    n.groupSearch,
+		byID:      make(map[[16]byte]*placementGroup),
+	}
+	n.detachedGroups = &detachedGroups{
+		shared:    n.shared,
+		loop:      n.loop,
+		recorder:  n.recorder,
+		jobs:      n.jobs,
+		spillback: n.spillback,
+		groups:    n.groups,
+		records:   make(map[[16]byte]*mobulav1.DetachedGroup),
+	}
+	n.reclaimer = &reclaimer{
+		shared: n.shared,
+		loop:   n.loop,
+		fanout: n.fanout,
+		jobs:   n.jobs,
+		actors: n.actors,
+		groups: n.groups,
+	}
+	n.collector = &handleCollector{
+		shared:    n.shared,
+		reclaimer: n.reclaimer,
+		loop:      n.loop,
+		actors:    n.actors,
+		groups:    n.groups,
+	}
+	n.barrier = &commitBarrier{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		answers:  n.answers,
+	}
+	n.lineageRecords = &lineageRecords{
+		shared:   n.shared,
+		overflow: n.overflow,
+		recorder: n.recorder,
+		jobs:     n.jobs,
+		barrier:  n.barrier,
+	}
+	n.resolver = &actorResolver{
+		shared:       n.shared,
+		loop:         n.loop,
+		recorder:     n.recorder,
+		objects:      n.objects,
+		actors:       n.actors,
+		peers:        n.peers,
+		remote:       n.remote,
+		remoteActors: n.remoteActors,
+	}
+	n.fencer = &fencer{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		jobs:     n.jobs,
+		workers:  n.workers,
+		actors:   n.actors,
+	}
+	n.ownerTransfers = &ownerTransfers{
+		shared:         n.shared,
+		loop:           n.loop,
+		overflow:       n.overflow,
+		recorder:       n.recorder,
+		artifacts:      n.artifacts,
+		objects:        n.objects,
+		templates:      n.templates,
+		tasks:          n.tasks,
+		actors:         n.actors,
+		remote:         n.remote,
+		remoteActors:   n.remoteActors,
+		reconstruction: n.reconstruction,
+		lineageRecords: n.lineageRecords,
+		resolver:       n.resolver,
+		fencer:         n.fencer,
+	}
+	n.reborrower = &reborrower{
+		shared:         n.shared,
+		loop:           n.loop,
+		objects:        n.objects,
+		actors:         n.actors,
+		peers:          n.peers,
+		remote:         n.remote,
+		remoteActors:   n.remoteActors,
+		ownerTransfers: n.ownerTransfers,
+		unsent:         make(map[*link]*reborrowing),
+	}
+	n.durableFiles = &durableFiles{
+		shared:    n.shared,
+		loop:      n.loop,
+		recorder:  n.recorder,
+		artifacts: n.artifacts,
+		jobs:      n.jobs,
+		workers:   n.workers,
+	}
+	n.durable = &durableActors{
+		shared:         n.shared,
+		loop:           n.loop,
+		overflow:       n.overflow,
+		recorder:       n.recorder,
+		detachedGroups: n.detachedGroups,
+		files:          n.durableFiles,
+		jobs:           n.jobs,
+		actors:         n.actors,
+		peers:          n.peers,
+		spillback:      n.spillback,
+		ownerTransfers: n.ownerTransfers,
+	}
+	n.relinker = &driverRelinker{
+		shared: n.shared,
+		loop:   n.loop,
+		jobs:   n.jobs,
+		actors: n.actors,
+		peers:  n.peers,
+		groups: n.groups,
+	}
+	n.watcher = &nodeWatcher{
+		shared:  n.shared,
+		loop:    n.loop,
+		jobs:    n.jobs,
+		peers:   n.peers,
+		durable: n.durable,
+	}
+	n.cycles = &cycleFinder{
+		shared:         n.shared,
+		loop:           n.loop,
+		jobs:           n.jobs,
+		queries:        n.queries,
+		actors:         n.actors,
+		peers:          n.peers,
+		remote:         n.remote,
+		ownerTransfers: n.ownerTransfers,
+	}
+	n.dispatcher = &dispatcher{
+		shared:     n.shared,
+		timeLimits: n.timeLimits,
+		activity:   n.activity,
+		loop:       n.loop,
+		overflow:   n.overflow,
+		running:    n.running,
+		tracing:    n.tracing,
+		storage:    n.storage,
+		objects:    n.objects,
+		workers:    n.workers,
+		oom:        n.oom,
+		envs:       n.envs,
+		tasks:      n.tasks,
+		streams:    n.streams,
+		actors:     n.actors,
+		remote:     n.remote,
+	}
+	n.adopter = &adopter{
+		shared:         n.shared,
+		loop:           n.loop,
+		actors:         n.actors,
+		tasks:          n.tasks,
+		objects:        n.objects,
+		peers:          n.peers,
+		remote:         n.remote,
+		remoteActors:   n.remoteActors,
+		resolver:       n.resolver,
+		ownerTransfers: n.ownerTransfers,
+	}
+	n.mover = &driverMover{
+		shared: n.shared,
+		loop:   n.loop,
+		jobs:   n.jobs,
+		actors: n.actors,
+		groups: n.groups,
+	}
+	n.drainer = &drainer{
+		shared:   n.shared,
+		mover:    n.mover,
+		events:   n.events,
+		durable:  n.durable,
+		loop:     n.loop,
+		recorder: n.recorder,
+		jobs:     n.jobs,
+		actors:   n.actors,
+		remote:   n.remote,
+	}
+	n.explainer = &explainer{
+		shared:   n.shared,
+		problems: n.problems,
+		loop:     n.loop,
+		fanout:   n.fanout,
+		running:  n.running,
+		jobs:     n.jobs,
+		objects:  n.objects,
+		envs:     n.envs,
+		actors:   n.actors,
+		remote:   n.remote,
+	}
+	n.lister = &lister{
+		shared:    n.shared,
+		problems:  n.problems,
+		events:    n.events,
+		activity:  n.activity,
+		loop:      n.loop,
+		running:   n.running,
+		history:   n.history,
+		jobs:      n.jobs,
+		workers:   n.workers,
+		actors:    n.actors,
+		locations: n.locations,
+		remote:    n.remote,
+		groups:    n.groups,
+		drainer:   n.drainer,
+	}
+	n.reporter = &activityReporter{
+		shared:    n.shared,
+		loop:      n.loop,
+		history:   n.history,
+		activity:  n.activity,
+		jobs:      n.jobs,
+		workers:   n.workers,
+		usage:     n.usage,
+		envs:      n.envs,
+		actors:    n.actors,
+		spillback: n.spillback,
+		groups:    n.groups,
+		explainer: n.explainer,
+		lister:    n.lister,
+	}
+	n.inspector = &inspector{
+		shared:  n.shared,
+		loop:    n.loop,
+		running: n.running,
+		workers: n.workers,
+		actors:  n.actors,
+		remote:  n.remote,
+		lister:  n.lister,
+	}
+	n.stopper = &stopper{
+		shared: n.shared,
+		loop:   n.loop,
+		jobs:   n.jobs,
+		tasks:  n.tasks,
+		actors: n.actors,
+	}
+	n.limitWarner = &limitWarner{
+		shared:    n.shared,
+		loop:      n.loop,
+		jobs:      n.jobs,
+		envs:      n.envs,
+		overflow:  n.overflow,
+		locations: n.locations,
+		waits:     make(map[limitWait]waitSample),
+	}
+	n.statusBoard = &statusBoard{
+		shared: n.shared,
+		loop:   n.loop,
+	}
+	n.sessions = &sessionServer{
+		shared:    n.shared,
+		drainer:   n.drainer,
+		activity:  n.activity,
+		loop:      n.loop,
+		overflow:  n.overflow,
+		artifacts: n.artifacts,
+		storage:   n.storage,
+		jobs:      n.jobs,
+		workers:   n.workers,
+		output:    n.output,
+		peers:     n.peers,
+	}
+}
+
+// wireUpward gives each component the interfaces and functions through which it calls higher layers.
+// tests/importrules limits their number.
+func (n *Node) wireUpward() {
+	n.loop.applyEffects = n.applyEffects
+	n.loop.lifecycleEffect = n.lifecycleEffect
+	n.storage.locations = n.locations
+	n.storage.dispatcher = n.dispatcher
+	n.jobs.drainer = n.drainer
+	n.answers.send = n.objects.deliverNow
+	n.objects.remote = n.remote
+	n.objects.reborrower = n.reborrower
+	n.workers.envs = n.envs
+	n.oomHost.remote = n.remote
+	n.envs.tasks = n.tasks
+	n.envs.shipper = n.shipper
+	n.templates.spillback = n.spillback
+	n.templates.groups = n.groups
+	n.tasks.actors = n.actors
+	n.tasks.remote = n.remote
+	n.tasks.reconstruction = n.reconstruction
+	n.tasks.spillback = n.spillback
+	n.tasks.lineageRecords = n.lineageRecords
+	n.streams.remote = n.remote
+	n.streams.reconstruction = n.reconstruction
+	n.actors.remote = n.remote
+	n.actors.remoteActors = n.remoteActors
+	n.actors.lineageRecords = n.lineageRecords
+	n.actors.durable = n.durable
+	n.actors.fencer = n.fencer
+	n.actors.resolver = n.resolver
+	n.peers.spillback = n.spillback
+	n.peers.sessions = n.sessions
+	n.locations.remote = n.remote
+	n.remote.reconstruction = n.reconstruction
+	n.remote.spillback = n.spillback
+	n.remote.lineageRecords = n.lineageRecords
+	n.spillback.drainer = n.drainer
+	n.groups.endJob = n.endJob
+	n.groups.detached = n.detachedGroups
+	n.ownerTransfers.reborrower = n.reborrower
+	n.dispatcher.explainer = n.explainer
+	n.sessions.applyEffects = n.applyEffects
+	n.sessions.frames = n.frames
+	n.sessions.sessionEnded = n.sessionEnded
+}
+
+// timeEvents makes every event report for how long it has held the lock. An event ends by applying its effects, and may do so before, too.
+func timeEvents(loop *eventLoop, sessions *sessionServer, held func(time.Duration)) {
+	apply, reported := loop.applyEffects, int64(0)
+	timed := func() {
+		apply()
+		from := max(reported, loop.now())
+		reported = loop.clock()
+		held(time.Duration(reported - from))
+	}
+	loop.applyEffects, sessions.applyEffects = timed, timed
+}
