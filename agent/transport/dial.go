@@ -13,7 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent/authority"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
 const (
@@ -96,7 +96,7 @@ func connect(ctx context.Context, address string, limit time.Duration, cfg *tls.
 	if err := tune(nc); err != nil {
 		return nil, errors.Join(err, nc.Close())
 	}
-	tc := tls.Client(records.Beneath(nc), cfg)
+	tc := tls.Client(tlsbatch.Beneath(nc), cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(explain(address, err), closed(nc.Close()))
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/peercred"
-	"github.com/mobula-dev/mobula/internal/records"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
 // ProtocolGRPC is the protocol name of gRPC, which servers offer.
@@ -188,7 +188,7 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 		if err := tune(nc); err != nil {
 			return nil, err
 		}
-		nc = records.Beneath(nc)
+		nc = tlsbatch.Beneath(nc)
 	}
 	tc := tls.Server(nc, p.config)
 	if err := tc.HandshakeContext(ctx); err != nil {

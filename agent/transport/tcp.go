@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
 const (
@@ -28,7 +28,7 @@ func tune(nc net.Conn) error {
 
 // Outlast makes a connection between two nodes survive an outage or a stall that their lease survives.
 func Outlast(nc net.Conn, lease time.Duration) error {
-	queue := records.Of(nc)
+	queue := tlsbatch.Of(nc)
 	if queue == nil || lease <= silence {
 		return nil
 	}

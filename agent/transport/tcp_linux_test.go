@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 
 	"github.com/mobula-dev/mobula/internal/id"
 )
@@ -37,7 +37,7 @@ func TestVanishedMachinesAreNoticed(t *testing.T) {
 		t.Fatalf("%d ends", len(ends))
 	}
 	for _, end := range ends {
-		q := records.Of(end)
+		q := tlsbatch.Of(end)
 		if q == nil {
 			t.Fatalf("%T", end)
 		}

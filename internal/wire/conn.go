@@ -13,7 +13,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/descriptor"
 	"github.com/mobula-dev/mobula/internal/platform"
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
 // Conn is one end of a session. Send and the flushing methods may be called from any goroutine; Fill, Next and TakeFile belong
@@ -24,7 +24,7 @@ import (
 type Conn struct {
 	nc     net.Conn
 	socket net.Conn        // beneath nc, if that is TLS; else nc
-	sealed *records.Queue  // what TLS makes of what is written to nc; nil without TLS
+	sealed *tlsbatch.Queue // what TLS makes of what is written to nc; nil without TLS
 	raw    syscall.RawConn // of socket; nil when it has none: then TryFlush kicks
 
 	rawSyscalls bool // see UseRawSyscalls
@@ -73,7 +73,7 @@ func NewConn(nc net.Conn, outMax int) *Conn {
 		outMax = DefaultOutMax
 	}
 	c := &Conn{
-		nc: nc, socket: nc, sealed: records.Of(nc), outMax: outMax,
+		nc: nc, socket: nc, sealed: tlsbatch.Of(nc), outMax: outMax,
 		kick: make(chan struct{}, 1), done: make(chan struct{}), ended: make(chan struct{}),
 	}
 	if c.sealed != nil {

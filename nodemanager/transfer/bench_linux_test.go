@@ -26,7 +26,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
 // benchBytes is how long the value of the benchmark is.
@@ -212,7 +212,7 @@ func TestOtherProcess(t *testing.T) { //nolint:paralleltest // it is no test
 		func(nc net.Conn) error { return sendHalf(nc, mapped) },
 		func(nc net.Conn) error { return sendHalf(tls.Server(nc, cfg), mapped) },
 		func(nc net.Conn) error {
-			return Serve(tls.Server(records.Beneath(nc), cfg), func(context.Context, Key) (Source, error) { return Source{File: value, Size: benchBytes}, nil })
+			return Serve(tls.Server(tlsbatch.Beneath(nc), cfg), func(context.Context, Key) (Source, error) { return Source{File: value, Size: benchBytes}, nil })
 		},
 	}
 	var wg sync.WaitGroup

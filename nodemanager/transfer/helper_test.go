@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
 
@@ -100,7 +100,7 @@ func (n *node) start(t testing.TB) *node {
 				nc = n.wrap(nc)
 			}
 			if n.opened.Load()%2 == 0 { // it works with and without
-				nc = records.Beneath(nc)
+				nc = tlsbatch.Beneath(nc)
 			}
 			wg.Go(func() {
 				err := Serve(tls.Server(nc, n.tls), n.find)

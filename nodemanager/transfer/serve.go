@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
 // piece is a buffer for an answer's header and the bytes that follow it, which are sent in one write.
@@ -28,7 +28,7 @@ var sealedPieces = sync.Pool{New: func() any { return new(sealedPiece) }}
 // The context of find is cancelled when the client must get an answer, and find then returns the context's cause. Serve returns an error
 // for a fault of the remote node or of a source, and nil if the connection simply ended.
 func Serve(nc net.Conn, find func(context.Context, Key) (Source, error)) error {
-	s := server{nc: nc, find: find, queue: records.Of(nc)}
+	s := server{nc: nc, find: find, queue: tlsbatch.Of(nc)}
 	for {
 		if err := s.next(); err != nil {
 			hangUp(nc)
@@ -62,7 +62,7 @@ type server struct {
 	find func(context.Context, Key) (Source, error)
 	// queue is the transport underneath nc, or nil. It sends many TLS records in one system call instead of one call per 16 KiB, which saves
 	// 5 to 15% of the CPU time of a large transfer.
-	queue *records.Queue
+	queue *tlsbatch.Queue
 }
 
 // next answers one request.

@@ -1,4 +1,4 @@
-package records_test
+package tlsbatch_test
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/records"
+	"github.com/mobula-dev/mobula/internal/tlsbatch"
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
@@ -27,7 +27,7 @@ func TestRecordsLeaveWhenTheyAreTaken(t *testing.T) {
 	ours, theirs := net.Pipe()
 	t.Cleanup(func() { _, _ = ours.Close(), theirs.Close() })
 	cfg := selfSigned(t)
-	server := tls.Server(records.Beneath(ours), cfg)
+	server := tls.Server(tlsbatch.Beneath(ours), cfg)
 	client := tls.Client(theirs, &tls.Config{InsecureSkipVerify: true})
 	done := make(chan error, 1)
 	go func() { done <- client.HandshakeContext(t.Context()) }()
@@ -37,8 +37,8 @@ func TestRecordsLeaveWhenTheyAreTaken(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	q := records.Of(server)
-	if q == nil || records.Of(ours) != nil || records.Of(client) != nil {
+	q := tlsbatch.Of(server)
+	if q == nil || tlsbatch.Of(ours) != nil || tlsbatch.Of(client) != nil {
 		t.Fatal("the queue is not found beneath TLS, or where there is none")
 	}
 	q.Hold()
@@ -88,7 +88,7 @@ func TestFramesCrossTLSWithRawSyscalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
-	client, server := tls.Client(records.Beneath(near), &tls.Config{InsecureSkipVerify: true}), tls.Server(records.Beneath(far), selfSigned(t))
+	client, server := tls.Client(tlsbatch.Beneath(near), &tls.Config{InsecureSkipVerify: true}), tls.Server(tlsbatch.Beneath(far), selfSigned(t))
 	done := make(chan error, 1)
 	go func() { done <- client.HandshakeContext(t.Context()) }()
 	if err := errors.Join(server.HandshakeContext(t.Context()), <-done); err != nil {

@@ -1,13 +1,13 @@
-// Package records lets whoever writes to a connection of TLS decide when its records leave, and how: many of them with one call of the system, or without
-// waiting for room in the socket. Package tls writes each record by itself, and blocks.
-package records
+// Package tlsbatch lets the writer of a TLS connection decide when and how its records are sent: many records in one
+// system call, or without waiting for room in the socket. Package tls writes each record separately, and blocks.
+package tlsbatch
 
 import (
 	"net"
 	"sync"
 )
 
-// Queue is put beneath TLS: tls.Server(records.Beneath(nc), config). Until Hold it is the connection that it was given.
+// Queue is put beneath TLS: tls.Server(tlsbatch.Beneath(nc), config). Until Hold it is the connection that it was given.
 type Queue struct {
 	net.Conn // where records go, in the end
 
