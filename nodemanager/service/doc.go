@@ -3,12 +3,16 @@
 //
 // # Components
 //
-// [Node] creates the components and routes frames and effects to them. A component is a struct that owns its fields and embeds the
-// configuration and the node-wide state machines (shared). The components are layered, in the order of Node's fields. A component points only to
-// lower components. It calls a higher one through a small interface or function field that is set in components.go. No component holds a *Node.
-// tests/importrules checks these rules, and docs/ARCHITECTURE.md has a diagram.
+// [Node] creates the components and routes frames and effects to them. A component is a struct that owns its fields and
+// embeds the configuration and the node-wide state machines (shared). The components are layered, in the order of
+// Node's fields. A component points only to lower components. It calls a higher one through a small interface or
+// function field that is set in components.go. Those upward links join most components into one cycle. No component
+// holds a *Node.
 //
-// The records task, actor, job, template, worker, session and link point at each other, and are shared by the components.
+// The records task, actor, job, template, worker, session and link point at each other, and are shared by the
+// components. Each of their fields is written by only one type.
+//
+// tests/importrules checks these rules, and docs/internals/node-manager.md lists the components.
 //
 // # Locking
 //

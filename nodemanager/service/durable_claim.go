@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"os"
 	"slices"
@@ -161,7 +160,7 @@ func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord, 
 		_ = o.executable.Close() // The file is read-only, and may be nil.
 		return
 	}
-	_, _ = rand.Read(j.id[:]) // It never returns an error: crypto/rand crashes the process instead.
+	j.chooseID()
 	aid := id.Actor(record.GetActorId())
 	copy(o.lost[:], record.GetNode().GetNodeId())
 	c := &mobulav1.InheritActor{ActorId: aid[:], From: o.lost[:], Node: da.nodeRef(), JobId: j.id[:], SpareShutdown: spareShutdown}

@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"os"
@@ -195,6 +196,31 @@ func (j *job) notServed(t *template) string {
 // sortedTemplates returns the templates of a job in the order of their registration.
 func (j *job) sortedTemplates() []*template {
 	return slices.SortedFunc(maps.Values(j.templates.byKey), func(a, b *template) int { return cmp.Compare(a.number, b.number) })
+}
+
+// chooseID gives a random id to a job that begins on this node.
+func (j *job) chooseID() {
+	_, _ = rand.Read(j.id[:]) // Read never returns an error.
+}
+
+// joinOver makes a new record stand for the job jid of a peer. The link to that peer becomes the driver link.
+func (j *job) joinOver(jid id.Job, l *link, s *session) {
+	j.id = jid
+	j.addLink(l)
+	j.reachDriverOver(l, s)
+}
+
+// registerFunctions records the fingerprints of the functions that the driver's stubs call.
+func (j *job) registerFunctions(h *mobulav1.Hello) {
+	for _, f := range h.GetFunctions() {
+		j.code.functions[f.GetName()] = f.GetFingerprint()
+	}
+}
+
+// noteSchema counts a schema that this node records for the job.
+func (j *job) noteSchema(r *mobulav1.FunctionRecord) {
+	kept := &j.code.schemas
+	kept.names, kept.bytes = append(kept.names, r.GetName()), kept.bytes+r.SizeVT()
 }
 
 // attachDriver gives a new job its driver on this node, and the driver's executable if it has sent one.

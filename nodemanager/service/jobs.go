@@ -155,9 +155,7 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 		templates: jobTemplates{byKey: make(map[string]*template), byNumber: make(map[uint32]*template)},
 	}
 	j.workers.host.version = h.GetLanguageVersion()
-	for _, f := range h.GetFunctions() {
-		j.code.functions[f.GetName()] = f.GetFingerprint()
-	}
+	j.registerFunctions(h)
 	return j, nil
 }
 

@@ -53,7 +53,7 @@ func (jt *jobTable) recordSchema(j *job, module string, r *mobulav1.FunctionReco
 	case kept.bytes+r.SizeVT() > schemaBytes:
 		jt.log.Warn("a schema is not recorded, because the job has too many", "job", j, "module", module, "most_bytes", schemaBytes)
 	default:
-		kept.names, kept.bytes = append(kept.names, r.GetName()), kept.bytes+r.SizeVT()
+		j.noteSchema(r)
 		jt.recorder.Note(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{r}}}})
 	}
 }

@@ -237,7 +237,7 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 	if err != nil {
 		return err
 	}
-	_, _ = rand.Read(j.id[:]) // Read never returns an error.
+	j.chooseID()
 	if j.namespace == "" {
 		j.namespace = "anonymous-" + j.id.String()[:12]
 	}
@@ -311,9 +311,7 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	if err != nil {
 		return err
 	}
-	j.id = jid
-	j.addLink(l)
-	j.reachDriverOver(l, s)
+	j.joinOver(jid, l, s)
 	if from.node != ss.id { // Otherwise the driver has exited, and this is the work of a detached actor.
 		j.learnDriverNode(from)
 	}

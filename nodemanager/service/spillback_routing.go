@@ -21,9 +21,7 @@ func (sb *spillback) reclassify(t *template) {
 		return
 	}
 	old := t.class
-	t.routing.clearTargets()
-	if e := sb.templates.classify(t, t.job); e != nil {
-		t.refuse(e)
+	if e := sb.templates.classifyAgain(t); e != nil {
 		for _, w := range t.job.unfinished(func(c *scheduler.Class) bool { return c == old }) {
 			if w.Executor() == nil {
 				sb.tasks.fail(w, e)
@@ -31,7 +29,6 @@ func (sb *spillback) reclassify(t *template) {
 		}
 		return
 	}
-	t.lifecycle.Queue = t.class
 	if old == nil || old == t.class {
 		return
 	}

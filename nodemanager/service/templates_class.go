@@ -157,3 +157,15 @@ func envKey(env map[string]string) string {
 	slices.Sort(pairs)
 	return strings.Join(pairs, "\x00")
 }
+
+// classifyAgain computes the class in which the later tasks of a template are queued. If they cannot run, it refuses
+// the template and returns the error.
+func (tp *templateTable) classifyAgain(t *template) *mobulav1.ErrorValue {
+	t.routing.clearTargets()
+	if e := tp.classify(t, t.job); e != nil {
+		t.refuse(e)
+		return e
+	}
+	t.lifecycle.Queue = t.class
+	return nil
+}

@@ -212,7 +212,9 @@ func TestOtherProcess(t *testing.T) { //nolint:paralleltest // it is no test
 		func(nc net.Conn) error { return sendHalf(nc, mapped) },
 		func(nc net.Conn) error { return sendHalf(tls.Server(nc, cfg), mapped) },
 		func(nc net.Conn) error {
-			return Serve(tls.Server(tlsbatch.Beneath(nc), cfg), func(context.Context, Key) (Source, error) { return Source{File: value, Size: benchBytes}, nil })
+			return Serve(tls.Server(tlsbatch.Beneath(nc), cfg), func(context.Context, Key) (Source, error) {
+				return Source{File: value, Size: benchBytes}, nil
+			})
 		},
 	}
 	var wg sync.WaitGroup
