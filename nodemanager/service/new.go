@@ -15,7 +15,7 @@ import (
 
 // clusterRoutes are the entry points of the code that a node runs only if it has a Network or is Persistent. NewEmbedded does not set them, so
 // the linker leaves that code out of users' executables. The routes are part of Node, and not a component.
-type clusterRoutes = struct {
+type clusterRoutes struct {
 	start         func() // starts the goroutines, with the lock held
 	frame         func(s *session, kind mobulav1.FrameKind, payload []byte) (handled bool, err error)
 	effect        func(l *link, e lifecycle.Effect) (handled bool)
