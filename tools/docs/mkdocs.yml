@@ -26,13 +26,16 @@ extra:
   sections:
     adr/: Design decisions
     internals/checklists/: Checklists
+    clusters/: Clusters
     concepts/: Concepts
     deploy/: Deploy
+    go/: Go
     libraries/: Libraries
     python/: Python
     reference/: Reference
     start/: Get started
-    "": How-to
+    typescript/: TypeScript
+    "": Internals
 
 theme:
   name: material
@@ -101,7 +104,7 @@ nav:
       - concepts/fault-tolerance.md
       - concepts/security.md
       - concepts/comparison.md
-  - How-to:
+  - Languages:
       - Python:
           - Overview: python/README.md
           - python/tasks.md
@@ -117,21 +120,31 @@ nav:
           - python/interactive.md
           - python/containers.md
           - python/tracing.md
-      - Go: go/README.md
-      - TypeScript: typescript/README.md
+      - Go:
+          - go/README.md
+          - go/codegen.md
+      - TypeScript:
+          - typescript/README.md
+          - typescript/examples.md
+          - typescript/nextjs.md
       - Calls between languages:
           - concepts/languages.md
+          - go/typed-calls.md
           - python/go.md
+  - Clusters:
       - clusters/operations.md
+      - clusters/network.md
+      - clusters/maintenance.md
       - clusters/outages.md
-      - clusters/redeploying.md
+      - clusters/failures.md
       - clusters/ray-start.md
-      - deploy/vllm.md
       - clusters/jobs.md
       - clusters/long-jobs.md
       - clusters/sharing.md
       - clusters/remote-drivers.md
       - clusters/services.md
+      - clusters/redeploying.md
+      - clusters/inspecting.md
       - clusters/debugging.md
       - clusters/dashboard.md
       - clusters/tracing.md
@@ -142,25 +155,35 @@ nav:
       - KubeRay: deploy/kuberay.md
       - deploy/slurm.md
       - deploy/autoscaling.md
+      - deploy/vllm.md
   - Libraries:
       - libraries/data.md
+      - libraries/data-files.md
       - libraries/train.md
       - Tune: libraries/tune.md
       - libraries/serve.md
+      - libraries/serve-production.md
       - libraries/rl.md
       - libraries/bridge.md
   - Reference:
       - reference/python.md
       - reference/python-libraries.md
       - Python errors: python/errors.md
-      - typescript/examples.md
-      - typescript/nextjs.md
+      - reference/limits.md
+      - reference/environment.md
       - reference/cli.md
-      - reference/ray-commands.md
-      - reference/jobs-api.md
       - reference/commands.md
+      - reference/node.md
+      - reference/metrics.md
+      - reference/autoscaler.md
+      - reference/ray-commands.md
       - reference/http-api.md
-      - Annotations and typed stubs: go/codegen.md
+      - reference/jobs-api.md
+      - reference/dashboard-api.md
+      - reference/mobula-gen.md
+      - reference/stub-types.md
+      - reference/data.md
+      - reference/serve.md
       - python/coming-from-ray.md
       - Benchmarks:
           - Overview: benchmarks/index.md
@@ -171,10 +194,23 @@ nav:
           - internals/scaling.md
       - changelog.md
       - upgrading.md
+      - reference/changes-0.2.0.md
+      - reference/changes-0.1.0.md
+      - reference/changes-0.0.2.md
   - Internals:
       - ARCHITECTURE.md
-      - internals/protocol.md
+      - internals/node-manager.md
+      - internals/code-map.md
+      - Session protocol:
+          - internals/protocol/README.md
+          - internals/protocol/submitting.md
+          - internals/protocol/objects.md
+          - internals/protocol/workers.md
+          - internals/protocol/nodes.md
+          - internals/protocol/recovery.md
+          - internals/protocol/remote-drivers.md
       - internals/values.md
+      - internals/values-types.md
       - internals/scenarios.md
       - Design decisions: []
       - contributing.md
