@@ -7,7 +7,7 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// count writes how many arguments a call has.
+// count returns an expression for the number of arguments of a call.
 func (f *file) count(sig model.Signature, params []string, optional string) string {
 	fixed := 0
 	var terms []string
@@ -30,7 +30,7 @@ func (f *file) count(sig model.Signature, params []string, optional string) stri
 	if len(named) > 0 {
 		terms = append(terms, f.stub("Given")+"("+strings.Join(named, ", ")+")")
 	}
-	if len(placed) > 0 { // all up to the last that is given
+	if len(placed) > 0 { // Positional arguments are sent up to the last one that is given.
 		terms = append(terms, f.stub("Reach")+"("+strings.Join(placed, ", ")+")")
 	}
 	if fixed > 0 || len(terms) == 0 {
@@ -39,7 +39,7 @@ func (f *file) count(sig model.Signature, params []string, optional string) stri
 	return strings.Join(terms, "+")
 }
 
-// arguments writes how a stub gives a call its arguments.
+// arguments writes the statements that add the arguments to a call.
 func (f *file) arguments(s stubFunc, call string, params []string, optional string) {
 	for i, p := range s.fn.Signature.Params {
 		verb, name := "Arg", ""

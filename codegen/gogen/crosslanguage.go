@@ -17,7 +17,7 @@ func CrossLanguage(m *model.Package, language, source string, cfg Config) ([]byt
 	if m.Doc != "" {
 		f.doc = strings.TrimRight(m.Doc, "\n")
 	}
-	f.about = fmt.Sprintf("Package %s calls the functions and actors of %s, a module of %s.", m.Name, source, language)
+	f.about = fmt.Sprintf("Package %s calls the functions and actors of %s, a %s module.", m.Name, source, language)
 	f.stubs()
 	f.each(func(s stubFunc, _ *model.Actor, _ bool) { f.optional(s.fn) })
 	for _, d := range m.Types.Sorted() {
@@ -33,7 +33,7 @@ func (f *file) optional(fn *model.Function) {
 	if len(sig.Optional) == 0 {
 		return
 	}
-	f.say("%s are arguments of %s that can be left out: those that are nil are not sent.", sig.OptionalName, fn.Name)
+	f.say("%s holds the optional arguments of %s. Fields that are nil are not sent.", sig.OptionalName, fn.Name)
 	f.p("type %s struct {", sig.OptionalName)
 	for _, p := range sig.Optional {
 		f.comment(p.Doc)
@@ -75,7 +75,7 @@ func (f *file) declare(d *model.Definition) {
 
 // crossLanguageFuncs writes the variable that holds every function, constructor and method.
 func (f *file) crossLanguageFuncs(source string) {
-	f.say("%s holds what the stubs call.", f.funcs)
+	f.say("%s holds the functions and actors that the stubs call.", f.funcs)
 	f.p("var %s = func() (m struct {", f.funcs)
 	for _, a := range f.model.Actors {
 		f.p("%s *%s", f.field(a.ID, a.Name), f.stub("Class"))

@@ -1,7 +1,7 @@
 // Package gogen writes Go stubs from the model of a package.
 //
-// The output is meant to be read. It has declarations in the order of their names, doc comments and parameter names from the source, and nothing that a
-// person would not have written. It is deterministic: the same model gives the same bytes.
+// The output is meant to be read, and should look hand-written. Declarations are sorted by name, and keep the doc
+// comments and parameter names of the source. The output is deterministic: the same model gives the same bytes.
 package gogen
 
 import (
@@ -14,13 +14,13 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// Import paths of what generated code uses.
+// The import paths of the packages that generated code uses.
 const (
 	mobulaPath = "github.com/mobula-dev/mobula/clients/go/mobula"
 	stubPath   = mobulaPath + "/stub"
 )
 
-// Config says what is to be written.
+// Config holds the settings for one generated file.
 type Config struct {
 	// Header is the first line.
 	Header string
@@ -48,7 +48,7 @@ func File(m *model.Package, cfg Config) ([]byte, error) {
 	return f.bytes()
 }
 
-// lines returns the literal of a text of several lines.
+// lines returns a Go literal for a multi-line string.
 func lines(text string) string {
 	if strconv.CanBackquote(strings.ReplaceAll(text, "\n", "")) {
 		return "`\n" + text + "\n`"
@@ -56,13 +56,14 @@ func lines(text string) string {
 	return strconv.Quote(text)
 }
 
-// Takeover returns a file whose init function hands the process over to the runtime when it was started as a worker or a
-// node. If tested is not empty, it is the import path of a package whose init functions have to come first; with cgo the file is one of those
-// that use cgo, which the go command compiles last.
+// Takeover returns a file whose init function hands the process over to the runtime, if the process was started as a
+// worker or a node. If tested is not empty, the file imports that package, so that the package's init functions run
+// first. If cgo is true, the file imports "C", because the go command compiles cgo files last.
 func Takeover(pkg, tested string, cgo bool, cfg Config) ([]byte, error) {
 	f := newFile(&model.Package{Name: pkg}, cfg)
 	f.blank, f.cgo = tested, cgo
-	f.say("init is the last init function of this program: the name of this file puts it behind all others. In a process that was started as a worker or as a node it does not return: main, flags and tests are not for those.")
+	f.say("init runs after all other init functions of this program, because this file's name sorts last. " +
+		"In a process that was started as a worker or a node, it does not return, so main and the tests do not run.")
 	f.p("func init() { %s.Takeover() }", f.use(stubPath, "stub"))
 	return f.bytes()
 }
@@ -77,11 +78,12 @@ type file struct {
 	imports map[string]string
 	// packages are the packages' own names, by path.
 	packages map[string]string
-	// blank is a package to import for its effects.
+	// blank is a package to import for its side effects.
 	blank string
 	// cgo is true if the file has to use cgo.
 	cgo bool
-	// funcs is the variable that holds what is registered, and fields its fields by identity.
+	// funcs is the name of the variable that holds the registered functions and classes. fields maps their IDs to its
+	// field names.
 	funcs  string
 	fields map[string]string
 	// language is the language that the file calls, if that is not Go. In that case about and doc are the package's documentation.
@@ -98,10 +100,10 @@ func newFile(m *model.Package, cfg Config) *file {
 // p writes a line.
 func (f *file) p(format string, args ...any) { fmt.Fprintf(&f.body, format+"\n", args...) }
 
-// commentWidth is how long lines of the file's own comments become.
+// commentWidth is the column at which the generator's own comments are wrapped.
 const commentWidth = 110
 
-// say writes the generator's own sentences as a comment.
+// say writes the generator's own text as a wrapped comment.
 func (f *file) say(format string, args ...any) {
 	line := "//"
 	for word := range strings.FieldsSeq(fmt.Sprintf(format, args...)) {
@@ -114,7 +116,7 @@ func (f *file) say(format string, args ...any) {
 	f.p("%s", line)
 }
 
-// comment writes text of the source as a comment.
+// comment copies a comment from the source, and keeps its line breaks.
 func (f *file) comment(text string) {
 	text = strings.TrimRight(text, "\n")
 	if text == "" {
@@ -129,8 +131,8 @@ func (f *file) comment(text string) {
 func (f *file) bytes() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString(f.cfg.Header + "\n\n")
-	// go generate sets the tag generate and reads only files that are built with it. It would stop at a file that it has listed and that
-	// the generator removes.
+	// go generate sets the build tag generate, so the constraint !generate hides this file from it. Otherwise go
+	// generate would fail if the generator removed a file that it had already listed.
 	build := f.cfg.Build
 	switch {
 	case strings.Contains(build, "||"):
@@ -148,7 +150,7 @@ func (f *file) bytes() ([]byte, error) {
 	}
 	fmt.Fprintf(&b, "package %s\n\n", f.model.Name)
 	if f.cgo {
-		b.WriteString("import \"C\" // files that use cgo are compiled behind all others\n\n")
+		b.WriteString("import \"C\" // files that use cgo are compiled last\n\n")
 	}
 	f.writeImports(&b)
 	b.Write(f.body.Bytes())

@@ -16,7 +16,7 @@ import (
 
 // The files themselves are compared with golden ones, compiled and run by the tests of cmd/mobula-gen.
 
-func TestFreshNamesAreFreeAndAsWantedIfPossible(t *testing.T) {
+func TestFreshNamesAreNumberedOnlyOnCollision(t *testing.T) {
 	t.Parallel()
 	n := names{"a": true, "a2": true}
 	for _, want := range []string{"a3", "a4"} {
@@ -48,7 +48,7 @@ func TestInternalPackagesAreImportedOnlyFromTheirTree(t *testing.T) {
 	}
 }
 
-func TestAmountsAreWrittenAsPeopleDo(t *testing.T) {
+func TestAmountsAreFormattedReadably(t *testing.T) {
 	t.Parallel()
 	for n, want := range map[int64]string{0: "0", 1000: "1000", 1 << 20: "1 << 20", 512 << 20: "512 << 20", 3 << 29: "1536 << 20", 1 << 41: "2 << 40"} {
 		if got := bytesOf(n); got != want {
@@ -60,7 +60,7 @@ func TestAmountsAreWrittenAsPeopleDo(t *testing.T) {
 	}
 }
 
-// identifier draws what people call parameters, and what they should not.
+// identifier draws ordinary parameter names, and names that collide with those of generated code.
 var identifier = rapid.SampledFrom([]string{
 	"", "_", "a", "b", "ctx", "opts", "call", "refs", "stub", "mobula", "context", "reflect", "fmt", "err", "in", "out", "actor", "instance",
 	"nil", "int", "string", "error", "any", "arg1", "F", "Actor", "mobulaFuncs", "h", "handle", "result", "result1", "T", "p",
@@ -91,7 +91,7 @@ func schemaType() *rapid.Generator[*model.Type] {
 	})
 }
 
-// signature draws a signature that a source could have: its names differ from each other.
+// signature draws a valid signature, whose names are unique.
 func signature(t *rapid.T) model.Signature {
 	used := map[string]bool{}
 	draw := func(label string) []model.Param {
@@ -112,7 +112,7 @@ func signature(t *rapid.T) model.Signature {
 	}
 }
 
-// standIns are the packages that the written files import, as far as they use them.
+// standIns are minimal versions of the packages that generated files import.
 var standIns = map[string]string{
 	"context":   "package context; type Context interface{ Done() }",
 	"fmt":       "package fmt; func Errorf(string, ...any) error",
@@ -155,11 +155,11 @@ func (*Results) Err() error
 func (*Results) Fail(error) error`,
 }
 
-// world imports stand-ins.
-type world map[string]*types.Package
+// fakeImporter imports the packages in standIns.
+type fakeImporter map[string]*types.Package
 
 // Import implements types.Importer.
-func (w world) Import(path string) (*types.Package, error) {
+func (w fakeImporter) Import(path string) (*types.Package, error) {
 	if w[path] != nil {
 		return w[path], nil
 	}
@@ -174,7 +174,8 @@ func (w world) Import(path string) (*types.Package, error) {
 	return w[path], nil
 }
 
-// written is a signature as a source would have it, whose file imports everything under names that collide with nothing.
+// written returns a signature as Go source, with a body. It uses the import names of sourceImports, which cannot
+// collide with other names.
 func written(s model.Signature, result string) string {
 	f := newFile(&model.Package{Path: "p", Name: "p"}, Config{})
 	f.imports = map[string]string{"context": "source1", "x/context": "source2", "x/stub": "source3", mobulaPath: "source4"}
@@ -197,17 +198,17 @@ func written(s model.Signature, result string) string {
 	return "(" + strings.Join(params, ", ") + ") (" + strings.Join(results, ", ") + ") { for {} }\n"
 }
 
-// sourceImports begin a source.
+// sourceImports is the start of each test source file.
 const sourceImports = `package p
 import (source1 "context"; source2 "x/context"; source3 "x/stub"; source4 "` + mobulaPath + `")
 type (_ source1.Context; _ source2.T; _ source3.T; _ source4.Option; T struct{}; Actor struct{})
 `
 
-// TestHostileNamesCompile draws signatures whose parameters and results are named like everything that stubs use, in
-// packages that declare such names too, and type-checks what is written for them together with the source.
-func TestHostileNamesCompile(t *testing.T) {
+// TestCollidingNamesCompile draws packages whose declarations, parameters and results have the names that stubs use. It
+// type-checks the generated stubs together with the source.
+func TestCollidingNamesCompile(t *testing.T) {
 	t.Parallel()
-	imports := world{}
+	imports := fakeImporter{}
 	rapid.Check(t, func(t *rapid.T) {
 		function := func(name, id string) *model.Function {
 			s := signature(t)

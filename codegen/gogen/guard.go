@@ -8,10 +8,10 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// guards writes what stops compiling when the source is no longer what the stubs were generated from. The names of the
-// types and variables in it are the message: they are what the compiler prints.
+// guards writes assertions that fail to compile if the source has changed since generation. The compiler prints the
+// names of their types and variables, so those names serve as the error message.
 func (f *file) guards() {
-	f.say("What follows does not compile if the source has changed since this file was generated. Then run go generate.")
+	f.say("The code below does not compile if the source has changed. To update this file, run go generate.")
 	f.p("func _() {")
 	f.each(func(s stubFunc, a *model.Actor, zero bool) {
 		for i, in := range s.fn.Instances {
@@ -36,7 +36,7 @@ func (f *file) guards() {
 	}
 }
 
-// stale ends the names that the compiler prints.
+// stale is the suffix of the names that the compiler prints for stale stubs.
 const stale = "HasChanged_RunGoGenerate"
 
 // guardFunc writes the assertion that a function has a type.
@@ -66,8 +66,8 @@ func (f *file) local() []*model.Definition {
 	return out
 }
 
-// guardStruct writes the assertion that a structure has its shape. One whose fields are all sent is compared as a whole,
-// so that new fields are noticed; of another, the types of the fields that are sent are.
+// guardStruct writes the assertion that a structure is unchanged. If all its fields are sent, the whole type is
+// compared, which also detects new fields. Otherwise only the types of the sent fields are compared.
 func (f *file) guardStruct(d *model.Definition) {
 	if len(d.Fields) == 0 && d.Whole {
 		return

@@ -16,7 +16,7 @@ import (
 // names are identifiers that are taken in some scope.
 type names map[string]bool
 
-// fresh returns the identifier, or the first with a number after it that is not taken, and takes it.
+// fresh reserves and returns an unused identifier. If want is taken, it appends the first number that makes it unique.
 func (n names) fresh(want string) string {
 	name := want
 	for i := 2; n[name] || token.IsKeyword(name); i++ {
@@ -26,7 +26,7 @@ func (n names) fresh(want string) string {
 	return name
 }
 
-// with returns a copy in which more are taken.
+// with returns a copy that also contains the given names.
 func (n names) with(more ...string) names {
 	out := maps.Clone(n)
 	for _, m := range more {
@@ -35,8 +35,8 @@ func (n names) with(more ...string) names {
 	return out
 }
 
-// reserved returns what the file itself cannot declare or import: what the package and the universe declare, what the
-// stubs declare, and what any signature calls a parameter.
+// reserved returns the names that the file cannot use for its own variables and imports. These are the package's
+// identifiers, the predeclared identifiers, the names of the stubs, and the names in all signatures.
 func reserved(m *model.Package, scope map[string]bool) names {
 	n := names{}
 	for name := range scope {

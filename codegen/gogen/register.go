@@ -20,7 +20,7 @@ func label(s stubFunc, name string) string {
 	return name
 }
 
-// word makes a part of an identifier from types.
+// word converts type arguments to a part of an identifier.
 func word(list []*model.Type) string {
 	var parts []string
 	for _, t := range list {
@@ -36,7 +36,7 @@ func word(list []*model.Type) string {
 	return strings.Join(parts, "_")
 }
 
-// field returns the field of the variable funcs that holds what is registered under an identity.
+// field returns the name of the field of funcs that holds the function or class with the given ID.
 func (f *file) field(id, want string) string {
 	if name, ok := f.fields[id]; ok {
 		return name
@@ -51,7 +51,7 @@ func (f *file) field(id, want string) string {
 
 // registration writes the variable with everything that is registered, and the function that registers it.
 func (f *file) registration() {
-	f.say("%s holds what this package has registered.", f.funcs)
+	f.say("%s holds the registered functions and actors of this package.", f.funcs)
 	f.p("var %s struct {", f.funcs)
 	for _, a := range f.model.Actors {
 		f.p("%s *%s", f.field(a.ID, a.Name), f.stub("Class"))
@@ -81,7 +81,8 @@ func (f *file) registration() {
 	f.p("}\n")
 }
 
-// each calls visit for every function, constructor and method; a is the actor of the latter two.
+// each calls visit for every function, constructor and method. The argument a is nil for a function. zero is true for
+// the implicit constructor of an actor that declares none.
 func (f *file) each(visit func(s stubFunc, a *model.Actor, zero bool)) {
 	for _, fn := range f.model.Functions {
 		visit(stubFunc{fn: fn}, nil, false)
@@ -104,7 +105,7 @@ func (f *file) instanceField(s stubFunc, in *model.Instance) string {
 		want += "_" + word(in.Args)
 	}
 	id := in.ID
-	if s.handle != "" { // in Python it may be that of the class
+	if s.handle != "" { // In Python, a constructor may have the same ID as its class.
 		id = "new " + id
 	}
 	return f.field(id, want)
@@ -156,10 +157,11 @@ func (f *file) paramNames(sig model.Signature) {
 	}
 }
 
-// types writes the types of parameters and results, as those of a function.
+// types writes the parameter and result types as one function type.
 func (f *file) types(sig model.Signature) {
 	if len(sig.Params)+len(sig.Results) > 0 {
-		sig.Context, sig.Fails, sig.Stream, sig.StreamFails = false, false, false, false // what is sent of a stream are its values
+		// For a stream, only the item type is sent.
+		sig.Context, sig.Fails, sig.Stream, sig.StreamFails = false, false, false, false
 		f.p("Types: []%s{%s[%s]()},", f.reflect("Type"), f.reflect("TypeFor"), f.funcType(sig, "", ""))
 	}
 }
@@ -173,7 +175,7 @@ func (f *file) handler(s stubFunc, in *model.Instance, a *model.Actor, zero bool
 	// The file reserves the names of all parameters, so no import has one.
 	for i, p := range sig.Params {
 		name := p.Name
-		if name == "" || name == "_" || f.means(name) {
+		if name == "" || name == "_" || f.isReservedInHandler(name) {
 			name = taken.fresh(fmt.Sprintf("arg%d", i+1))
 		}
 		taken[name] = true
@@ -268,7 +270,7 @@ func (f *file) yield(sig model.Signature, call string, taken names) {
 	f.p("return %s(out, %s)", f.stub(verb), call)
 }
 
-// callArgs writes the arguments of a call of the source's function.
+// callArgs returns the argument list for a call of the user's function.
 func callArgs(sig model.Signature, args []string) string {
 	var out []string
 	if sig.Context {
@@ -281,8 +283,8 @@ func callArgs(sig model.Signature, args []string) string {
 	return strings.Join(out, ", ")
 }
 
-// means reports whether a name means something else in a handler.
-func (f *file) means(name string) bool {
+// isReservedInHandler reports whether a name already has a meaning inside a handler.
+func (f *file) isReservedInHandler(name string) bool {
 	switch name {
 	case "ctx", "in", "out", "actor", "err", f.funcs:
 		return true
@@ -361,7 +363,7 @@ func (f *file) options(o model.Options) {
 // number writes a number without an exponent.
 func number(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
-// bytesOf writes an amount of memory, shifted where that is shorter.
+// bytesOf formats a number of bytes. It uses a shift expression for whole MiB, GiB and TiB.
 func bytesOf(n int64) string {
 	for shift := 40; shift >= 20; shift -= 10 {
 		if unit := int64(math.Pow(2, float64(shift))); n > 0 && n%unit == 0 {

@@ -7,10 +7,10 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// stubFunc is a function to be written: how a remote function, a constructor or a method is called.
+// stubFunc describes the stub of a remote function, a constructor or a method.
 type stubFunc struct {
 	fn *model.Function
-	// receiver is the receiver of a method's stub, "h XHandle"; empty otherwise.
+	// receiver is the receiver type of a method's stub, such as "XHandle". It is empty for other stubs.
 	receiver string
 	// handle is the type that a constructor's stub returns; empty otherwise.
 	handle string
@@ -43,15 +43,15 @@ func (f *file) actor(a *model.Actor) {
 	f.source(a.Doc)
 	f.p("type %s struct{ %s }\n", handle, f.mobula("Handle"))
 	for _, c := range a.Constructors {
-		how := "makes an actor with " + c.Name + " and returns its handle at once."
+		how := "creates an actor with " + c.Name + " and returns its handle at once."
 		if c.Zero {
-			how = fmt.Sprintf("makes an actor that starts as the zero %s, and returns its handle at once.", a.Name)
+			how = fmt.Sprintf("creates an actor that starts as the zero %s, and returns its handle at once.", a.Name)
 		}
 		f.pair(stubFunc{fn: &c.Function, handle: handle}, how)
 	}
 	local := names{}
 	ctx, name, opts := local.fresh("ctx"), local.fresh("name"), local.fresh("opts")
-	f.say("Get%s returns the handle of the living %s actor with the name.", a.Name, a.Name)
+	f.say("Get%s returns the handle of the live %s actor with the given name.", a.Name, a.Name)
 	f.p("func Get%s(%s %s, %s string, %s ...%s) (%s, error) {", a.Name, ctx, f.context(), name, opts, f.mobula("Option"), handle)
 	f.p("handle, err := %s(%s, %s.%s, %s, %s)", f.stub("GetActor"), ctx, f.funcs, f.field(a.ID, a.Name), name, opts)
 	f.p("return %s{Handle: handle}, err", handle)
@@ -61,20 +61,20 @@ func (f *file) actor(a *model.Actor) {
 	}
 }
 
-// pair writes the stub for values and the one for refs. Without parameters they would be the same.
+// pair writes the Remote stub, which takes values, and the Refs stub, which takes refs.
 func (f *file) pair(s stubFunc, does string) {
 	f.say("%sRemote %s", s.fn.Name, does)
 	f.source(s.fn.Doc)
 	f.function(s)
 	if len(s.fn.Signature.Params) == 0 {
-		return // they would be the same
+		return // Without parameters, the two stubs would be identical.
 	}
 	s.refs = true
 	subject := "the call runs"
 	if s.receiver == "" && s.handle == "" {
 		subject = "the task starts"
 	} else if s.handle != "" {
-		subject = "the actor is made"
+		subject = "the actor is created"
 	}
 	f.say("%sRefs is %sRemote with refs for arguments: %s when all of them are ready. %s turns a plain value into a ref.",
 		s.fn.Name, s.fn.Name, subject, f.mobula("Val"))
@@ -136,7 +136,8 @@ func (f *file) function(s stubFunc) {
 	f.p("}\n")
 }
 
-// target writes the registered function that a stub calls. In a generic stub that is found first, and may not be there.
+// target returns the expression for the registered function that a stub calls. For a generic function, it first writes
+// the lookup of the instance, which fails the call if that instance is not registered.
 func (f *file) target(s stubFunc, taken names) string {
 	fn := s.fn
 	if !fn.Generic() {
@@ -193,7 +194,7 @@ func (f *file) submit(s stubFunc, call string, taken names) {
 	}
 }
 
-// params returns the names of a stub's parameters, and what is taken in its scope.
+// params returns the names of a stub's parameters, and all names that are taken in the stub's scope.
 func (f *file) params(s stubFunc) ([]string, names) {
 	taken := f.mentioned(s)
 	for _, p := range s.fn.TypeParams {
@@ -233,7 +234,7 @@ func (f *file) mentioned(s stubFunc) names {
 	return n
 }
 
-// results writes the results of a stub, with the names of the source if all have one.
+// results returns the result list of a stub. If the source names all of several results, the stub keeps those names.
 func (f *file) results(s stubFunc) string {
 	if s.handle != "" {
 		return s.handle

@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// spell writes a type as Go source, importing what it needs.
+// spell returns a type as Go source, and imports the packages that it needs.
 func (f *file) spell(t *model.Type) string {
 	switch t.Kind {
 	case model.Slice:
@@ -67,7 +67,7 @@ func (f *file) args(list []*model.Type) string {
 	return "[" + strings.Join(out, ", ") + "]"
 }
 
-// structure writes a structure without a name.
+// structure returns an anonymous struct type as Go source.
 func (f *file) structure(fields []model.Field) string {
 	if len(fields) == 0 {
 		return "struct{}"
@@ -88,7 +88,7 @@ func (f *file) structure(fields []model.Field) string {
 	return b.String()
 }
 
-// quote quotes a struct tag, with backquotes where that is possible, as people do.
+// quote quotes a struct tag, with backquotes if possible.
 func quote(tag string) string {
 	if strconv.CanBackquote(tag) {
 		return "`" + tag + "`"
@@ -96,15 +96,15 @@ func quote(tag string) string {
 	return strconv.Quote(tag)
 }
 
-// reachable reports whether the file can mention a type: it is exported or of the same package, and not internal to
-// somebody else's tree.
+// reachable reports whether the file can refer to a type. The type must be in the same package, or be exported by a
+// package that the file may import.
 func (f *file) reachable(t *model.Type) bool {
 	ok := true
 	t.Walk(func(t *model.Type) bool {
 		if n := t.Name; n.Path != "" && n.Path != f.model.Path {
 			ok = ok && token.IsExported(n.Name) && n.Package != "main" && importable(n.Path, f.model.Path)
 		}
-		// What stands behind an alias need not be mentioned.
+		// The file uses only the alias's name, so its target need not be accessible.
 		if t.Kind == model.Alias {
 			for _, a := range t.Args {
 				ok = ok && f.reachable(a)
@@ -116,7 +116,7 @@ func (f *file) reachable(t *model.Type) bool {
 	return ok
 }
 
-// importable reports whether a package may import a path, as far as directories named internal decide that.
+// importable reports whether Go's rule for internal directories allows the package from to import path.
 func importable(path, from string) bool {
 	elements := strings.Split(path, "/")
 	for i, element := range slices.Backward(elements) {
@@ -171,7 +171,7 @@ func (f *file) funcType(s model.Signature, receiver, result string) string {
 	return out
 }
 
-// list writes "name type" pairs, naming a type once for neighbours that share it.
+// list formats "name type" pairs. Adjacent names with the same type share it.
 func list(pairs [][2]string) string {
 	var b strings.Builder
 	for i, p := range pairs {

@@ -11,19 +11,19 @@ type Form uint8
 
 // The forms of declared types.
 const (
-	// Plain values are sent as those of Definition.Type.
+	// Plain values are sent as values of Definition.Underlying.
 	Plain Form = iota
-	// Structure values are sent as maps from the names of Definition.Fields.
+	// Structure values are sent as maps whose keys are the names of Definition.Fields.
 	Structure
-	// Text values are sent as the text that the type makes of them.
+	// Text values are sent as the result of MarshalText, or of MarshalJSON if the type cannot be sent in any other way.
 	Text
-	// Binary values are sent as the bytes that the type makes of them.
+	// Binary values are sent as the result of MarshalBinary.
 	Binary
 	// Message values are protobuf messages.
 	Message
 	// AnyMessage values are protobuf messages of any type.
 	AnyMessage
-	// Time, Duration, BigInt and Tensor values have a form of their own in docs/internals/values.md.
+	// Time, Duration, BigInt and Tensor values have dedicated encodings, which docs/internals/values.md describes.
 	Time
 	Duration
 	BigInt
@@ -36,23 +36,23 @@ var formNames = [...]string{"plain", "structure", "text", "binary", "message", "
 // String returns the word for the form.
 func (f Form) String() string { return formNames[f] }
 
-// Definition is what a declared type is.
+// Definition describes a declared type.
 type Definition struct {
 	// Type is the declared type as it is referred to, with its type arguments.
 	Type *Type
-	// Doc is the doc comment of a type of the module that is being generated for.
+	// Doc is the doc comment. It is set only for types of the main module.
 	Doc string
 	// Form is how its values are sent.
 	Form Form
-	// Underlying is what a Plain type is made of.
+	// Underlying is the underlying type of a Plain type.
 	Underlying *Type
-	// Fields are those of a Structure, in the order of the source.
+	// Fields are the fields of a Structure, in source order.
 	Fields []Field
-	// Constants are those that the module declares of a Plain type of integers or strings, in the order of the source.
+	// Constants are the constants that the module declares for a Plain integer or string type, in source order.
 	Constants []Constant
-	// Whole is true if the source has no field that is not in Fields, so that its shape can be written down.
+	// Whole is true if Fields lists every field of the source, so that generated code can repeat the struct type.
 	Whole bool
-	// Local is true if the type is declared in the module that is being generated for, and can so change with it.
+	// Local is true if the type is declared in the main module, so that edits to the module can change it.
 	Local bool
 }
 
@@ -62,9 +62,9 @@ type Constant struct {
 	Name string
 	// Doc is its doc comment, or the comment on its line.
 	Doc string
-	// Number is its value if the type is one of integers.
+	// Number is the value of an integer constant.
 	Number int64
-	// Text is its value if the type is one of strings.
+	// Text is the value of a string constant.
 	Text string
 }
 
@@ -74,29 +74,30 @@ type Field struct {
 	Name string
 	// Source is its identifier in the source.
 	Source string
-	// Type is what is sent.
+	// Type is the type of the field.
 	Type *Type
 	// OmitEmpty is true if an empty value is left out.
 	OmitEmpty bool
-	// Flat is true if the field is a structure whose fields count as those of the outer one; Inner are those fields.
+	// Flat is true if the field is a structure whose fields are sent as fields of the outer structure. Inner lists
+	// those fields.
 	Flat  bool
 	Inner []Field
 	// Embedded is true if the source embeds the field, whether or not it is flat.
 	Embedded bool
 	// Tag is the field's tag in the source, verbatim.
 	Tag string
-	// Doc is the doc comment of a field of the module that is being generated for.
+	// Doc is the doc comment. It is set only for fields of the main module.
 	Doc string
 }
 
-// Wire returns the fields of a structure as they are sent, those of flat ones in place, sorted by name.
+// Wire returns the result of Flat, sorted by name.
 func (ts Types) Wire(fields []Field) []Field {
 	out := ts.Flat(fields)
 	slices.SortStableFunc(out, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
 
-// Flat returns the fields of a structure, those of flat ones in place, in the order of the source.
+// Flat returns the fields of a structure in source order. Each flat field is replaced with its inner fields.
 func (ts Types) Flat(fields []Field) []Field {
 	var out []Field
 	for _, f := range fields {

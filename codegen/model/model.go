@@ -1,13 +1,13 @@
-// Package model is what code generators work from: the functions and actors of one package, their parameters and results
-// as schemas, and their options. It says nothing about Go's type checker, so that a generator for another language needs
-// nothing else.
+// Package model defines the input of the code generators: the functions and actors of one package, with their
+// signatures and options. It does not depend on Go's type checker, so a generator for another language needs only this
+// package.
 //
-// The package is pure: it does no I/O, keeps no state, and the order of maps never shows in what it returns.
+// The package is pure: it does no I/O, keeps no state, and its results never depend on the order of a map.
 package model
 
 // Name is the name of a declared type or of a type parameter.
 type Name struct {
-	// Path is the import path of the declaring package; empty for a type parameter and for what the language declares.
+	// Path is the import path of the declaring package. It is empty for type parameters and predeclared types.
 	Path string
 	// Package is the name of the declaring package.
 	Package string
@@ -17,7 +17,7 @@ type Name struct {
 
 // Package is everything in one package that can be called remotely. Lists are sorted by name.
 type Package struct {
-	// Path is the import path; it begins the identity of everything in the package.
+	// Path is the import path, which is the prefix of every ID in the package.
 	Path string
 	// Name is the name of the package.
 	Name string
@@ -29,13 +29,14 @@ type Package struct {
 	Types Types
 	// Doc is the doc comment of the package.
 	Doc string
-	// Errors are the errors to which the package gives a name that other programs know.
+	// Errors are the errors that the package registers by name.
 	Errors []*ErrorType
-	// JSONIgnored are the fields that its signatures reach and that are not sent because of the tag json:"-", named as stub.OmitJSONIgnored takes them.
+	// JSONIgnored lists the fields that the signatures reach but that are not sent, because they have the tag json:"-".
+	// The names have the format that stub.OmitJSONIgnored takes.
 	JSONIgnored []string
 }
 
-// ErrorType is a registered type of errors, or one registered error.
+// ErrorType is a registered error type or sentinel error.
 type ErrorType struct {
 	// Name is the identifier in the source: of the type, or of the variable.
 	Name string
@@ -43,7 +44,7 @@ type ErrorType struct {
 	Registered string
 	// Doc is the doc comment.
 	Doc string
-	// Fields are what is sent of an error beside its text.
+	// Fields are the fields that are sent with the error's message.
 	Fields []Field
 }
 
@@ -56,14 +57,14 @@ type Function struct {
 	Name string
 	// Doc is the doc comment, without comment markers and directives.
 	Doc string
-	// Signature is that of the source; in a generic function its types mention the type parameters.
+	// Signature is the declared signature. In a generic function, its types refer to the type parameters.
 	Signature Signature
 	// Options are those of the annotation.
 	Options Options
 	// TypeParams are the type parameters of a generic function.
 	TypeParams []TypeParam
-	// Instances are what is registered: exactly one without type arguments, or one for each listed instantiation of a
-	// generic function, sorted by ID.
+	// Instances are the registered instances, sorted by ID. A generic function has one for each listed instantiation.
+	// Any other function has exactly one, without type arguments.
 	Instances []Instance
 }
 
@@ -79,28 +80,30 @@ type Instance struct {
 	Args []*Type
 	// Signature has the arguments in place of the type parameters.
 	Signature Signature
-	// Fingerprint changes whenever the values that go over the wire do; see Package.Fingerprint.
+	// Fingerprint changes whenever the wire format of the arguments or results changes. See Types.Fingerprint.
 	Fingerprint uint64
 }
 
-// Signature is what a function takes and returns, and how the source is to be called.
+// Signature describes a function's parameters and results, and how generated code must call the function.
 type Signature struct {
 	// Params are the parameters, without a leading context.
 	Params []Param
 	// Results are the results, without a trailing error. A constructor has none: its result is the actor.
 	Results []Param
-	// Context is true if the source takes a context before everything else.
+	// Context is true if the function's first parameter is a context.
 	Context bool
-	// Fails is true if the source returns an error after everything else.
+	// Fails is true if the function's last result is an error.
 	Fails bool
 	// Stream is true if the only result is a stream of values. Its Type is that of one value.
 	Stream bool
-	// StreamFails is true if the source gives an error with each value of the stream; the first that is not nil ends it.
+	// StreamFails is true if the stream yields an error with each value. The first non-nil error ends the stream.
 	StreamFails bool
-	// Optional are parameters of another language's function that can be left out: they are fields of a structure called OptionalName.
+	// Optional are the optional parameters of a function in another language. The stub takes them as the fields of a
+	// structure called OptionalName.
 	Optional     []Param
 	OptionalName string
-	// Variadic is true if the last parameter of the source is variadic. Its Type is a slice: that is what is sent.
+	// Variadic is true if the last parameter is variadic. Its Type is a slice, because its values are sent as one
+	// slice.
 	Variadic bool
 	// NilResults are the positions of the results that a return statement sets to nil together with a nil error.
 	NilResults []int
@@ -110,13 +113,13 @@ type Signature struct {
 type Param struct {
 	// Name is the identifier in the source; empty or "_" if it has none.
 	Name string
-	// Type is what is sent.
+	// Type is the type of the value that is sent.
 	Type *Type
-	// Wire is the name by which another language takes the argument; empty where it goes by its position.
+	// Wire is the keyword by which another language takes the argument. It is empty for a positional argument.
 	Wire string
-	// Doc is what is to be said of an optional parameter.
+	// Doc is the doc comment of an optional parameter.
 	Doc string
-	// Spread is true if another language takes the elements of this slice as arguments of their own.
+	// Spread is true if another language takes the elements of this slice as separate arguments.
 	Spread bool
 	// View is true if the function only reads the parameter, in place, while it runs.
 	View bool
@@ -140,13 +143,13 @@ type Actor struct {
 	Doc string
 	// Options are those of the annotation.
 	Options Options
-	// Constructors make an actor; at least one.
+	// Constructors are the functions that create the actor. There is at least one.
 	Constructors []*Constructor
-	// Methods are what can be called on it.
+	// Methods are the methods that can be called remotely.
 	Methods []*Function
 }
 
-// Constructor makes an actor.
+// Constructor is a function that creates an actor.
 type Constructor struct {
 	Function
 	// Zero is true if the source has no constructor: the actor starts as the zero value of its type.

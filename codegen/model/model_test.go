@@ -22,7 +22,7 @@ func set(t *testing.T, on Target, texts ...string) Options {
 	return o
 }
 
-func TestOptionsKeepWhatIsWritten(t *testing.T) {
+func TestOptionsAreParsed(t *testing.T) {
 	t.Parallel()
 	number := func(v float64) *float64 { return &v }
 	count := func(v int) *int { return &v }
@@ -57,7 +57,7 @@ func TestOptionsKeepWhatIsWritten(t *testing.T) {
 	}
 }
 
-func TestKnownOptionsAreSortedAndSomewhereAllowed(t *testing.T) {
+func TestKnownOptionsAreSortedAndHaveTargets(t *testing.T) {
 	t.Parallel()
 	if !slices.IsSortedFunc(knownOptions, func(a, b option) int { return strings.Compare(a.name, b.name) }) {
 		t.Error("knownOptions is not sorted by name")
@@ -69,8 +69,8 @@ func TestKnownOptionsAreSortedAndSomewhereAllowed(t *testing.T) {
 	}
 }
 
-// FuzzOption checks that no text of an option makes trouble: it is refused with a complete explanation, or accepted and
-// then refused as repeated.
+// FuzzOption checks that any text is either refused with a complete explanation, or accepted once and then refused as a
+// repetition.
 func FuzzOption(f *testing.F) {
 	for _, k := range knownOptions {
 		f.Add(uint8(k.on), k.name+"=1")
@@ -119,7 +119,7 @@ func example(change func(ts Types, in *Instance)) (Types, *Instance) {
 	return ts, in
 }
 
-func TestFingerprintChangesExactlyWithWhatIsSent(t *testing.T) {
+func TestFingerprintChangesExactlyWhenTheWireFormatDoes(t *testing.T) {
 	t.Parallel()
 	ts, in := example(func(Types, *Instance) {})
 	was := ts.Fingerprint(in)
@@ -189,7 +189,7 @@ func TestFlatFieldsAreSentInPlace(t *testing.T) {
 	}
 }
 
-func TestIDTellsTypesApart(t *testing.T) {
+func TestDifferentTypesHaveDifferentIDs(t *testing.T) {
 	t.Parallel()
 	integer, text := &Type{Kind: Int}, &Type{Kind: String}
 	all := []*Type{

@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
-// Target is what an annotation stands on.
+// Target is the kind of declaration that an annotation applies to.
 type Target uint8
 
 // The targets of options.
@@ -20,7 +20,7 @@ const (
 	OnMethod
 )
 
-// String says what the target is, or several of them, in a sentence.
+// String describes a set of targets for a message, such as "a task or an actor".
 func (t Target) String() string {
 	var out []string
 	for _, k := range []struct {
@@ -56,11 +56,11 @@ type Options struct {
 	RetryErrors bool
 	// RetryNames are registered names of errors, sorted.
 	RetryNames []string
-	// Isolated is true if the work wants a process of its own.
+	// Isolated is true if the task or actor needs its own process.
 	Isolated bool
 	// Detached is true if an actor outlives its job.
 	Detached bool
-	// Labels are for people and queries, sorted by key.
+	// Labels are descriptive labels for display and queries, sorted by key.
 	Labels []Label
 	// Views are the names of parameters that are read in place, sorted.
 	Views []string
@@ -110,7 +110,7 @@ type option struct {
 	on   Target
 	// want describes the values, as in "want …".
 	want string
-	// flag is true if the option may stand without a value.
+	// flag is true if the option may be given without a value.
 	flag bool
 	set  func(o *Options, value string) error
 }
@@ -166,7 +166,7 @@ func OptionNames(on Target) []string {
 	return out
 }
 
-// Set sets one option from its text, "name=value" or for some "name".
+// Set parses and sets one option. The text is "name=value", or just "name" for a flag.
 func (o *Options) Set(on Target, text string) *OptionError {
 	name, value, valued := strings.Cut(text, "=")
 	i := slices.IndexFunc(knownOptions, func(k option) bool { return k.name == name })
@@ -211,9 +211,9 @@ func unknownOption(on Target, name string) *OptionError {
 }
 
 const (
-	// unitsPerOne is how finely resources are counted.
+	// unitsPerOne is the fixed-point scale of resource amounts.
 	unitsPerOne = 10_000
-	// unitsMax keeps fixed-point amounts far from the end of int64.
+	// unitsMax keeps fixed-point amounts from overflowing an int64.
 	unitsMax = 1e9
 )
 
@@ -232,7 +232,7 @@ func units(s string) (*float64, error) {
 	return &v, nil
 }
 
-// gpus reads a number of GPUs: more than one are whole devices.
+// gpus parses a number of GPUs. A number above one must be whole.
 func gpus(s string) (*float64, error) {
 	v, err := units(s)
 	if err == nil && *v > 1 && *v != math.Trunc(*v) {
@@ -241,7 +241,7 @@ func gpus(s string) (*float64, error) {
 	return v, err
 }
 
-// count reads a number that is at least least.
+// count parses an integer, and refuses values below least.
 func count(s string, least int) (*int, error) {
 	v, err := strconv.ParseInt(s, 10, 32)
 	if err != nil {
@@ -254,7 +254,7 @@ func count(s string, least int) (*int, error) {
 	return &n, nil
 }
 
-// choice reads one of two words and reports whether it was the first.
+// choice accepts one of two words, and sets *out to whether it is the first.
 func choice(s, first, second string, out *bool) error {
 	if s != first && s != second {
 		return fmt.Errorf("%q is neither %s nor %s", s, first, second)
@@ -296,7 +296,7 @@ func memory(s string) (*int64, error) {
 	return &n, nil
 }
 
-// Limits on what names and labels may be; the runtime has the same.
+// The limits on names and labels, which equal those of the runtime.
 const (
 	nameMax   = 256
 	labelsMax = 64
@@ -358,7 +358,7 @@ func labels(s string) ([]Label, error) {
 	return out, nil
 }
 
-// names reads a list of names; none from an empty text.
+// names parses and sorts a comma-separated list of names. An empty string gives no names.
 func names(s string) ([]string, error) {
 	if s == "" {
 		return nil, nil
@@ -391,7 +391,7 @@ func priority(s string) (*int, error) {
 // durationMax is the longest duration that the runtime accepts, in nanoseconds.
 const durationMax = 365 * 24 * 3600e9
 
-// duration parses a number with one unit into nanoseconds, of which there must be at least least.
+// duration parses a number with one unit into nanoseconds, and refuses values below least.
 func duration(s string, least int64) (*int64, error) {
 	unit := strings.TrimLeft(s, "-0123456789.")
 	scale := map[string]float64{"ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}[unit]

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// schemaVersion begins every schema, so that a new way to write them changes all fingerprints.
+// schemaVersion is the first line of every schema, so that a new format changes all fingerprints.
 const schemaVersion = "mobula schema 1"
 
-// Schema returns the canonical schema of an instance: one line for the call and one for each declared type that its
-// values may contain, sorted. Two schemas are equal exactly if the same values go over the wire under the same names.
-// Names of parameters, options and how the source takes its context and returns its error are not part of it.
+// Schema returns the canonical schema of an instance. It has one line for the call, followed by a sorted line for each
+// declared type that the values may contain. Two schemas are equal if and only if they send the same values under the
+// same names. Parameter names, options, a context parameter and an error result are not part of the schema.
 func (ts Types) Schema(in *Instance) string {
 	var b strings.Builder
 	b.WriteString(schemaVersion + "\n" + in.ID + "(")
@@ -84,7 +84,7 @@ func (ts Types) define(b *strings.Builder, id string) {
 	case Structure:
 		writeFields(b, ts.Wire(d.Fields))
 	case Text, Binary, Message, AnyMessage, Time, Duration, BigInt, Tensor:
-		// The form says it all.
+		// The form alone determines the encoding.
 	}
 	b.WriteString("\n")
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Texts returns the options by their names, each with a value that Set takes; nil if there are none. Views are left out: they say how the function
-// reads its arguments, and nothing to its callers.
+// Texts returns the options by name, with values in the format that Set parses. It returns nil if there are none. It
+// omits Views, which affect only how the function reads its arguments and do not concern callers.
 func (o *Options) Texts() map[string]string {
 	out := map[string]string{}
 	for name, v := range map[string]*float64{"cpu": o.CPU, "gpu": o.GPU} {
@@ -59,5 +59,5 @@ func (o *Options) Texts() map[string]string {
 	return out
 }
 
-// amount writes a number as people do.
+// amount formats a number without an exponent.
 func amount(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }

@@ -31,17 +31,17 @@ const (
 	Slice     // Elem
 	Array     // Elem, Len
 	Map       // Key, Elem
-	Pointer   // Elem, or nothing
-	Struct    // Fields; a structure without a name of its own
-	Named     // Name, Args; what it is says its Definition
+	Pointer   // Elem; the value may be nil
+	Struct    // Fields; an anonymous structure
+	Named     // Name, Args; described by its Definition
 	Alias     // Name, Args; another name of Elem
 	Ref       // Name, Elem; a future of Elem
 	Handle    // Name; a handle of an actor
 	Parameter // Name; a type parameter
-	Union     // Terms; a constraint written in place
+	Union     // Terms; an inline constraint
 )
 
-// basicNames are the kinds that are a word of the language.
+// basicNames maps the kinds of predeclared types to their Go names.
 var basicNames = map[Kind]string{
 	Bool: "bool", Int: "int", Int8: "int8", Int16: "int16", Int32: "int32", Int64: "int64",
 	Uint: "uint", Uint8: "uint8", Uint16: "uint16", Uint32: "uint32", Uint64: "uint64",
@@ -49,13 +49,13 @@ var basicNames = map[Kind]string{
 	String: "string", Any: "any", Error: "error",
 }
 
-// Word returns the word for a kind that needs no more than one, such as "int"; empty for other kinds.
+// Word returns the Go name of a predeclared kind, such as "int". It returns "" for other kinds.
 func (k Kind) Word() string { return basicNames[k] }
 
-// Type is a type as it is written: declared types are referred to by name, and Types says what they are.
+// Type is a type as it is written. It refers to declared types by name, and Types has their definitions.
 type Type struct {
 	Kind Kind
-	// Name is the declared name; for a basic kind its other word, "byte" or "rune", if that was written.
+	// Name is the declared name. For a basic kind, it is "byte" or "rune" if the source uses that alias.
 	Name Name
 	// Args are the type arguments of a declared type.
 	Args []*Type
@@ -65,7 +65,7 @@ type Type struct {
 	Elem *Type
 	// Len is the length of an array.
 	Len int64
-	// Fields are those of a structure without a name.
+	// Fields are the fields of an anonymous structure.
 	Fields []Field
 	// Whole is as in Definition, for a structure without a name.
 	Whole bool
@@ -75,12 +75,12 @@ type Type struct {
 
 // Term is one alternative of a constraint.
 type Term struct {
-	// Tilde is true if types whose underlying type is Type are meant too.
+	// Tilde is true if the term also matches types whose underlying type is Type.
 	Tilde bool
 	Type  *Type
 }
 
-// Target returns the type without the aliases around it.
+// Target returns the type after resolving aliases.
 func (t *Type) Target() *Type {
 	for t.Kind == Alias {
 		t = t.Elem
@@ -88,8 +88,8 @@ func (t *Type) Target() *Type {
 	return t
 }
 
-// ID returns the type as text in which names are qualified by import path and aliases are replaced by what they stand
-// for: equal for identical types, and the key of Types for declared ones.
+// ID returns the type as text, with names qualified by import path and with aliases resolved. Identical types have
+// equal IDs. The ID of a declared type is its key in Types.
 func (t *Type) ID() string {
 	var b strings.Builder
 	t.write(&b)
@@ -166,8 +166,8 @@ func writeList(b *strings.Builder, open string, list []*Type, closing string) {
 	}
 }
 
-// Walk calls visit for the type and for every type that is written inside it, but not for what declared types are made
-// of. It does not go below a type for which visit returns false.
+// Walk calls visit for the type and for every type that is written inside it. It does not enter the definitions of
+// declared types. If visit returns false, Walk skips that type's children.
 func (t *Type) Walk(visit func(*Type) bool) {
 	if t == nil || !visit(t) {
 		return

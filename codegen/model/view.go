@@ -1,10 +1,10 @@
 package model
 
-// Viewable reports whether values of a type may hold what can be read where it lies in shared memory, without a copy: slices of numbers, of
-// bools and of bytes, and tensors.
+// Viewable reports whether values of a type may contain data that can be read from shared memory without a copy. Such
+// data are tensors, and slices of numbers, bools or bytes.
 func (ts Types) Viewable(t *Type) bool { return ts.viewable(t, map[string]bool{}) }
 
-// viewable is Viewable without the declared types that are done or under way.
+// viewable implements Viewable. It skips the declared types in seen, so that recursive types terminate.
 func (ts Types) viewable(t *Type, seen map[string]bool) bool {
 	if t == nil {
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// actor describes an actor; nil if it cannot be one.
+// actor describes an actor. It returns nil if the type cannot be an actor.
 func (d *describer) actor(mark *actorMark) *model.Actor {
 	name := mark.spec.Name.Name
 	if !d.canBeActor(mark) {
@@ -62,8 +62,7 @@ func (d *describer) canBeActor(mark *actorMark) bool {
 	return true
 }
 
-// actorOf returns the name of the actor, among those given, to which a signature returns a pointer, alone or with an
-// error; empty if it returns something else.
+// actorOf returns the name of the actor T if a signature returns *T or (*T, error). Otherwise it returns "".
 func actorOf(sig *types.Signature, actors []*actorMark) string {
 	return returned(sig, actors, true)
 }
@@ -212,7 +211,7 @@ func (d *describer) misplacedDirectives() {
 		}
 		for _, list := range m.directives {
 			d.problem(list[0].Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s is on a method of %s, which is not an actor", list[0].Name, m.receiver()),
-				whereTo[list[0].Name], "put //mobula:actor on the type, or remove this directive")
+				directivePurposes[list[0].Name], "put //mobula:actor on the type, or remove this directive")
 		}
 	}
 	for _, m := range d.src.marks.constructors {
@@ -222,7 +221,9 @@ func (d *describer) misplacedDirectives() {
 		sig := d.signatureOf(m.decl)
 		if sig != nil && actorOf(sig, d.src.marks.actors) == "" && returned(sig, d.src.marks.actors, false) == "" {
 			list := m.directives[directiveLocal]
-			d.problem(list[0].Slash, MisplacedDirective, fmt.Sprintf("//mobula:local is on %s, which is not a constructor of an actor", m.decl.Name.Name), whereTo[directiveLocal], "remove it")
+			d.problem(list[0].Slash, MisplacedDirective,
+				fmt.Sprintf("//mobula:local is on %s, which is not a constructor of an actor", m.decl.Name.Name),
+				directivePurposes[directiveLocal], "remove it")
 		}
 	}
 }

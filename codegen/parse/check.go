@@ -18,14 +18,15 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// checker type-checks what is needed of packages, each once and as many at a time as there are processors.
+// checker type-checks the needed parts of packages. It checks each package once, and up to GOMAXPROCS packages at a
+// time.
 type checker struct {
 	fset    *token.FileSet
 	list    *listing
 	sources map[string]*source
-	// reduction says what of a package need not be checked.
+	// reduction removes the parts of a package that need not be checked.
 	reduction *reduction
-	// slots limits the goroutines that parse or check; those that wait for imports hold none.
+	// slots limits the goroutines that parse or check. A goroutine holds no slot while it waits for imports.
 	slots chan struct{}
 	files atomic.Int64
 
@@ -36,12 +37,12 @@ type checker struct {
 	docsOf   map[token.Pos]string // see docs
 }
 
-// node is one package on its way through the checker.
+// node holds the result of checking one package.
 type node struct {
 	once sync.Once
-	// What follows is written once, before once is done.
+	// The fields below are written only inside once.Do.
 	pkg *types.Package
-	// errs are the errors of the type checker. Most do not matter: they are about what was left out.
+	// errs are the errors of the type checker. Most of them are harmless consequences of the reduction.
 	errs []types.Error
 }
 
@@ -73,8 +74,8 @@ func (c *checker) node(id string) *node {
 	return n
 }
 
-// check checks a package, unless that was done, and returns its node. Imports form no cycles, since the listing was
-// refused if they do, so waiting for them cannot deadlock.
+// check checks a package on first use, and returns its node. Waiting for imports cannot deadlock, because a listing
+// with an import cycle has already been refused.
 func (c *checker) check(ctx context.Context, meta *packages.Package) *node {
 	n := c.node(meta.ID)
 	n.once.Do(func() {
@@ -121,7 +122,7 @@ func (c *checker) parse(ctx context.Context, meta *packages.Package) []*ast.File
 	defer func() { <-c.slots }()
 	var files []*ast.File
 	for _, path := range meta.GoFiles {
-		// A file that does not parse is used as far as it does; the compiler tells of the rest.
+		// If a file has syntax errors, its valid parts are used. The compiler reports the errors later.
 		f, _ := parser.ParseFile(c.fset, path, nil, parser.SkipObjectResolution)
 		if f != nil {
 			c.reduction.reduce(f, meta, nil)
@@ -159,7 +160,7 @@ func (im importer) Import(path string) (*types.Package, error) {
 	return nil, errors.New("package " + path + " cannot be found")
 }
 
-// imports checks what the files import.
+// imports type-checks the packages that the files import.
 func (c *checker) imports(ctx context.Context, meta *packages.Package, files []*ast.File) importer {
 	out := importer{}
 	var mu sync.Mutex // guards out
@@ -205,15 +206,15 @@ func importPath(spec *ast.ImportSpec) string {
 	return path
 }
 
-// runtimeDeclarations are those of the client library that generated handles need.
+// runtimeDeclarations are the declarations of the client library that generated handles need.
 const runtimeDeclarations = `package mobula
 type Handle struct{ _ int }
 func (Handle) MobulaEncodeRef() (r struct{}, err error)
 func (*Handle) MobulaDecodeRef(src any, r struct{}) error
 `
 
-// standIn returns a stand-in for the client library where a module that has just begun to use it does not import it yet;
-// nil for every other package.
+// standIn returns a minimal version of the client library, for a module that does not import the library yet. It
+// returns nil for any other path.
 func standIn(path string) *types.Package {
 	if path != RuntimePath {
 		return nil
@@ -224,6 +225,6 @@ func standIn(path string) *types.Package {
 		return nil
 	}
 	cfg := types.Config{IgnoreFuncBodies: true, Error: func(error) {}}
-	pkg, _ := cfg.Check(path, fset, []*ast.File{f}, nil) // the missing bodies are no errors that matter
+	pkg, _ := cfg.Check(path, fset, []*ast.File{f}, nil) // Errors about missing bodies do not matter.
 	return pkg
 }

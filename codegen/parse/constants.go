@@ -12,7 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// constants returns the exported constants of a type of integers or strings, in the order of the source.
+// constants returns the exported constants of an integer or string type, in source order.
 func (s *schemas) constants(t *types.Named) []model.Constant {
 	basic, ok := t.Underlying().(*types.Basic)
 	if !ok || basic.Info()&(types.IsInteger|types.IsString) == 0 {
@@ -43,7 +43,7 @@ func (s *schemas) constants(t *types.Named) []model.Constant {
 	return out
 }
 
-// documentedConstants adds the comments of constants: above them, or behind them on their line.
+// documentedConstants records the doc comment of each constant, or its line comment if it has no doc comment.
 func documentedConstants(d *ast.GenDecl, spec *ast.ValueSpec, out map[token.Pos]string) {
 	text := docOf(d, spec.Doc)
 	if text == "" {
@@ -56,14 +56,14 @@ func documentedConstants(d *ast.GenDecl, spec *ast.ValueSpec, out map[token.Pos]
 	}
 }
 
-// errorMark is a call that gives an error a name which other programs know.
+// errorMark is a call of RegisterError or RegisterSentinel.
 type errorMark struct {
-	// name is the registered name, and expr the type or the variable that has it.
+	// name is the registered name, and expr is the registered type or variable.
 	name string
 	expr ast.Expr
 }
 
-// registrations returns what a declaration of variables registers, as in
+// registrations returns the errors that a variable declaration registers, as in
 //
 //	var _ = mobula.RegisterError[*NotEnough]("bank.NotEnough")
 func registrations(f *ast.File, d *ast.GenDecl) []errorMark {
@@ -127,7 +127,8 @@ func registration(value ast.Expr, runtime string) (errorMark, bool) {
 	}
 }
 
-// errors describes the errors that the package registers and declares, sorted by name. Those of other packages are described there.
+// errors describes the errors that the package both declares and registers, sorted by name. An error from another
+// package is described with that package.
 func (d *describer) errors() []*model.ErrorType {
 	var out []*model.ErrorType
 	for _, mark := range d.src.marks.errors {
@@ -151,7 +152,8 @@ func (d *describer) errors() []*model.ErrorType {
 	return out
 }
 
-// errorFields describes the exported fields of an error that can be sent: like the runtime it leaves out the others.
+// errorFields describes the exported fields of an error that can be sent. It omits the other fields, as the runtime
+// does.
 func (d *describer) errorFields(t types.Type) []model.Field {
 	st, ok := t.Underlying().(*types.Struct)
 	if !ok {

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// constraintOf returns the condition under which the go command takes a file, by its //go:build line and its name, as an
-// expression; empty if it always does.
+// constraintOf returns the build constraint that results from a file's //go:build line and its name. It returns "" if
+// the file is always built.
 func constraintOf(path string, f *ast.File) string {
 	var parts []string
 	for _, group := range f.Comments {
@@ -28,11 +28,11 @@ func constraintOf(path string, f *ast.File) string {
 		}
 	}
 	parts = append(parts, platforms(path)...)
-	return both(parts...)
+	return allOf(parts...)
 }
 
-// both returns the condition that all of several hold, of which those that are empty always do.
-func both(parts ...string) string {
+// allOf joins build constraints with &&, and ignores empty constraints.
+func allOf(parts ...string) string {
 	parts = slices.DeleteFunc(parts, func(p string) bool { return p == "" })
 	parts = slices.Compact(parts)
 	for i, p := range parts {
@@ -56,8 +56,8 @@ func platforms(path string) []string {
 	return words[min(first, len(words)):]
 }
 
-// isPlatform reports whether a word at the end of a file's name is an operating system or an architecture: whether a
-// build for neither leaves the file out. Asking the build package keeps this true for every version of Go.
+// isPlatform reports whether a file name suffix is an operating system or an architecture. It checks whether go/build
+// excludes such a file for an unknown platform, so it needs no list that could become outdated.
 func isPlatform(word string) bool {
 	elsewhere := build.Context{
 		GOOS: "none", GOARCH: "none", Compiler: "gc",

@@ -308,7 +308,8 @@ func documented(f *ast.File, out map[token.Pos]string) {
 	}
 }
 
-// docOf returns the text of a type's doc comment, which stands on the declaration if that is not a group.
+// docOf returns the text of a spec's doc comment. Outside a parenthesized group, the parser attaches that comment to
+// the declaration.
 func docOf(d *ast.GenDecl, doc *ast.CommentGroup) string {
 	if doc == nil && !d.Lparen.IsValid() {
 		doc = d.Doc

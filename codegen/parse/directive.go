@@ -12,7 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
-// tool is the tool of our directives: //mobula:name args.
+// tool is the namespace of the directives, as in //mobula:name args.
 const tool = "mobula"
 
 // The directives.
@@ -26,11 +26,11 @@ const (
 
 var directiveNames = []string{directiveActor, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote}
 
-// marks are the annotated declarations of a package, and those that may matter to them, in the order of the source.
+// marks are the annotated declarations of a package and the declarations that may belong to them, in source order.
 type marks struct {
 	functions []*functionMark
 	actors    []*actorMark
-	// methods are all methods with a receiver of a type of the package, and constructors all functions named New….
+	// methods are all methods of the package, and constructors are all functions whose names start with New.
 	methods, constructors []*functionMark
 	// errors are the errors that the package registers.
 	errors []errorMark
@@ -85,11 +85,12 @@ type fileScan struct {
 	fset     *token.FileSet
 	file     *ast.File
 	problems *problems
-	// seen are the directives that stand in the doc comment of something.
+	// seen holds the positions of the directives that were found in doc comments.
 	seen map[token.Pos]bool
 }
 
-// scan finds the directives of a file of the package, and everything that looks like one and is none.
+// scan finds the directives of a file. It reports misplaced directives, and comments that look like misspelled
+// directives.
 func (s *source) scan(fset *token.FileSet, f *ast.File, ps *problems) {
 	sc := &fileScan{s: s, fset: fset, file: f, problems: ps, seen: map[token.Pos]bool{}}
 	for _, decl := range f.Decls {
@@ -118,7 +119,7 @@ func (s *source) scan(fset *token.FileSet, f *ast.File, ps *problems) {
 	}
 }
 
-// scanTest finds directives in a test file, where they cannot be.
+// scanTest reports the directives in a test file, where they are not allowed.
 func scanTest(fset *token.FileSet, f *ast.File, ps *problems) {
 	for _, group := range f.Comments {
 		for _, c := range group.List {
@@ -130,13 +131,13 @@ func scanTest(fset *token.FileSet, f *ast.File, ps *problems) {
 	}
 }
 
-// directiveOf parses a directive of ours.
+// directiveOf parses a comment as a //mobula: directive.
 func directiveOf(c *ast.Comment) (ast.Directive, bool) {
 	d, ok := ast.ParseDirective(c.Slash, c.Text)
 	return d, ok && d.Tool == tool
 }
 
-// docs returns the comments that stand directly above a declaration at package level.
+// docs returns the doc comments of the package-level declarations.
 func docs(f *ast.File) map[*ast.CommentGroup]bool {
 	out := map[*ast.CommentGroup]bool{}
 	for _, decl := range f.Decls {
@@ -197,7 +198,7 @@ func (sc *fileScan) unknown(d ast.Directive) {
 	sc.problem(d.Slash, UnknownDirective, fmt.Sprintf("unknown directive //mobula:%s", d.Name), "no directive has this name", fix)
 }
 
-// function notes a function or method.
+// function records a function or method.
 func (sc *fileScan) function(decl *ast.FuncDecl) {
 	m := &functionMark{decl: decl, file: sc.file, directives: sc.directives(decl.Doc)}
 	marks := &sc.s.marks
@@ -228,7 +229,7 @@ func (sc *fileScan) function(decl *ast.FuncDecl) {
 	}
 }
 
-// keepImports notes which imports the instantiations mention, since nothing else in the file may.
+// keepImports records the imports that instantiations use, because the reduction might otherwise remove them.
 func (sc *fileScan) keepImports(m *functionMark) {
 	for _, d := range m.directives[directiveInstantiate] {
 		expr, err := parser.ParseExpr(d.Args)
@@ -246,7 +247,7 @@ func (sc *fileScan) keepImports(m *functionMark) {
 	}
 }
 
-// types notes the types of a declaration.
+// types records the actors of a type declaration.
 func (sc *fileScan) types(decl *ast.GenDecl) {
 	for _, spec := range decl.Specs {
 		ts, ok := spec.(*ast.TypeSpec)
@@ -265,18 +266,18 @@ func (sc *fileScan) types(decl *ast.GenDecl) {
 	}
 }
 
-// refuse reports directives that do not belong on what they stand on, and forgets them.
+// refuse reports the named directives as misplaced, and removes them from m.
 func (sc *fileScan) refuse(m *functionMark, names ...string) {
 	for _, name := range names {
 		for _, d := range m.directives[name] {
-			sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s does not belong here", name), whereTo[name], fixFor(name, m))
+			sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s does not belong here", name), directivePurposes[name], fixFor(name, m))
 		}
 		delete(m.directives, name)
 	}
 }
 
-// whereTo says where each directive belongs.
-var whereTo = map[string]string{
+// directivePurposes describes each directive, for messages about misplaced directives.
+var directivePurposes = map[string]string{
 	directiveRemote:      "it makes a function remote",
 	directiveActor:       "it makes a struct type an actor",
 	directiveMethod:      "it gives options to a method of an actor",
@@ -284,7 +285,7 @@ var whereTo = map[string]string{
 	directiveInstantiate: "it lists the types for which a generic remote function can be called",
 }
 
-// fixFor says what to do about a directive that is on the wrong thing.
+// fixFor suggests a fix for a directive on the wrong kind of declaration.
 func fixFor(name string, m *functionMark) string {
 	if name == directiveRemote && m.decl != nil && m.decl.Recv != nil {
 		return fmt.Sprintf("put //mobula:actor on type %s, and its exported methods are remote", m.receiver())
@@ -298,7 +299,7 @@ func fixFor(name string, m *functionMark) string {
 	return "move it, or remove it"
 }
 
-// misplaced reports a directive that is in no doc comment that could take it.
+// misplaced reports a directive that is not in the doc comment of a function or a type.
 func (sc *fileScan) misplaced(d ast.Directive, group *ast.CommentGroup) {
 	if !slices.Contains(directiveNames, d.Name) {
 		sc.unknown(d)
@@ -310,16 +311,16 @@ func (sc *fileScan) misplaced(d ast.Directive, group *ast.CommentGroup) {
 			fix = "put it above a declaration at package level"
 		}
 	}
-	sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s annotates nothing", d.Name), whereTo[d.Name], fix)
+	sc.problem(d.Slash, MisplacedDirective, fmt.Sprintf("//mobula:%s annotates nothing", d.Name), directivePurposes[d.Name], fix)
 }
 
-// almost matches comments that look like our directives.
-var almost = regexp.MustCompile(`^(?://|/\*)\s*(?i:mobula)\s*[:.]?\s*([A-Za-z_]+)(.*?)(?:\*/)?$`)
+// nearMissPattern matches comments that look like //mobula: directives.
+var nearMissPattern = regexp.MustCompile(`^(?://|/\*)\s*(?i:mobula)\s*[:.]?\s*([A-Za-z_]+)(.*?)(?:\*/)?$`)
 
-// nearMiss reports a comment that was surely meant as a directive: it names one, in whatever spelling, and goes on as a
-// directive would, with options and nothing else. Prose that mentions a directive does not.
+// nearMiss reports a comment that was clearly meant as a directive. Such a comment names a directive with the wrong
+// case or spacing, followed only by options. Prose that mentions a directive is not reported.
 func (sc *fileScan) nearMiss(c *ast.Comment) {
-	m := almost.FindStringSubmatch(strings.TrimSpace(c.Text))
+	m := nearMissPattern.FindStringSubmatch(strings.TrimSpace(c.Text))
 	if m == nil || !strings.Contains(c.Text, ":") {
 		return
 	}

@@ -10,13 +10,13 @@ import (
 
 // Forms that only this package distinguishes.
 const (
-	// formKind is the form of types that are sent as their kind is.
+	// formKind is the form of types whose underlying kind determines their encoding.
 	formKind model.Form = 100 + iota
 	// formRef is the form of refs and actor handles.
 	formRef
 )
 
-// nativeForms are the types that have a form of their own.
+// nativeForms are the types that have a dedicated encoding.
 var nativeForms = map[string]model.Form{
 	"time.Time":                            model.Time,
 	"time.Duration":                        model.Duration,
@@ -25,7 +25,7 @@ var nativeForms = map[string]model.Form{
 	"google.golang.org/protobuf/reflect/protoreflect.ProtoMessage": model.AnyMessage,
 }
 
-// refusedTypes are types that look like others and cannot be sent as those are.
+// refusedTypes are types that cannot be sent, each with a specific explanation.
 var refusedTypes = map[string]reason{
 	"math/big.Float": {"its text form loses the precision", "send a string and the precision"},
 	"iter.Seq":       {"a stream is the result of a function, and cannot be part of a value", "send a slice"},
@@ -41,7 +41,7 @@ func pathName(t types.Type) string {
 	return n.Obj().Pkg().Path() + "." + n.Obj().Name()
 }
 
-// special returns the form of a type that is not sent as its kind is, or formKind.
+// special returns the form of a type that has a dedicated or custom encoding. It returns formKind for other types.
 func (s *schemas) special(t types.Type) (model.Form, *fault) {
 	t = types.Unalias(t)
 	if name := pathName(t); name != "" {
@@ -74,7 +74,7 @@ func (s *schemas) special(t types.Type) (model.Form, *fault) {
 	return formKind, nil
 }
 
-// methodForms are the ways in which a type's methods decide its form, the first that applies.
+// methodForms lists the method sets that determine a type's form. The first match applies.
 var methodForms = []struct {
 	of   func(types.Type) bool
 	form model.Form
@@ -139,9 +139,9 @@ func tuple(list ...types.Type) *types.Tuple {
 	return types.NewTuple(vars...)
 }
 
-// mayBePromoted reports whether a structure may have got its methods from an embedded field, so that they would encode
-// that field and lose the others. It is true where the structure can be sent field by field instead, and a fault where it
-// cannot. It decides as package codec does, which does not see whose a method is.
+// mayBePromoted reports whether a structure's encoding methods may be promoted from an embedded field. Such methods
+// would encode only that field and lose the other fields. It returns true if the structure can be sent field by field
+// instead, and a fault if it cannot. It follows package codec, which cannot see which type declares a method.
 func (s *schemas) mayBePromoted(t types.Type, of func(types.Type) bool) (bool, *fault) {
 	st, ok := t.Underlying().(*types.Struct)
 	if !ok || st.NumFields() < 2 {

@@ -14,7 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// function describes a remote function; nil if it cannot be one.
+// function describes a remote function. It returns nil if the function cannot be remote.
 func (d *describer) function(mark *functionMark) *model.Function {
 	decl := mark.decl
 	name := decl.Name.Name
@@ -53,7 +53,8 @@ func (d *describer) function(mark *functionMark) *model.Function {
 	return f
 }
 
-// signatureOf returns the type of a function or method; nil if the type checker has none, which is a problem.
+// signatureOf returns the type of a function or method. If the type checker has none, it reports a problem and returns
+// nil.
 func (d *describer) signatureOf(decl *ast.FuncDecl) *types.Signature {
 	var obj types.Object
 	if decl.Recv == nil {
@@ -87,8 +88,8 @@ func (d *describer) methodObject(decl *ast.FuncDecl) types.Object {
 	return nil
 }
 
-// signature describes a signature without type parameters. What names the function in problems, and hint says what else
-// can be done about them.
+// signature describes a signature without type parameters. In problems, the argument what names the function, and hint
+// suggests an alternative fix.
 func (d *describer) signature(decl *ast.FuncDecl, sig *types.Signature, what, hint string) (model.Signature, bool) {
 	out, ok := d.shape(decl, sig, what)
 	params, results := payload(sig, out)
@@ -101,7 +102,8 @@ func (d *describer) signature(decl *ast.FuncDecl, sig *types.Signature, what, hi
 	return out, true
 }
 
-// shape finds the context and the error of a signature, and reports those that are elsewhere.
+// shape finds a signature's context parameter, error result and stream result. It reports them if they are in the wrong
+// position.
 func (d *describer) shape(decl *ast.FuncDecl, sig *types.Signature, what string) (model.Signature, bool) {
 	out := model.Signature{Variadic: sig.Variadic(), NilResults: d.src.nilResults[decl]}
 	ok := true
@@ -137,7 +139,7 @@ func (d *describer) shape(decl *ast.FuncDecl, sig *types.Signature, what string)
 // isContext reports whether a type is context.Context.
 func isContext(t types.Type) bool { return pathName(t) == "context.Context" }
 
-// payload returns what is sent of a signature: all but the context and the error.
+// payload returns the parameters and results that are sent, which excludes the context and the error.
 func payload(sig *types.Signature, s model.Signature) (params, results []*types.Var) {
 	params, results = vars(sig.Params()), vars(sig.Results())
 	if s.Context {
@@ -161,7 +163,7 @@ func vars(t *types.Tuple) []*types.Var {
 	return out
 }
 
-// positions returns where the type of each parameter is, without that of the first if skip is set.
+// positions returns the source position of each parameter's type. If skip is set, it omits the first parameter.
 func positions(list *ast.FieldList, skip bool) []token.Pos {
 	var out []token.Pos
 	if list == nil {
@@ -252,7 +254,7 @@ func (d *describer) generic(f *model.Function, decl *ast.FuncDecl, sig *types.Si
 	return f
 }
 
-// argsID returns type arguments as they end the identity of an instantiation.
+// argsID formats type arguments as the suffix of an instance's ID.
 func argsID(args []*model.Type) string {
 	ids := make([]string, 0, len(args))
 	for _, a := range args {
@@ -261,13 +263,13 @@ func argsID(args []*model.Type) string {
 	return "[" + strings.Join(ids, ",") + "]"
 }
 
-// repeats reports whether a function has an instance with the arguments.
+// repeats reports whether a function already has an instance with these type arguments.
 func (d *describer) repeats(f *model.Function, args *types.TypeList) bool {
 	list, bad := d.schemas.spellArgs(args)
 	return bad == nil && slices.ContainsFunc(f.Instances, func(in model.Instance) bool { return argsID(in.Args) == argsID(list) })
 }
 
-// exampleArgs returns as many types as a signature has parameters, for an example.
+// exampleArgs returns an example type argument for each type parameter of a signature.
 func exampleArgs(sig *types.Signature) string {
 	return strings.TrimSuffix(strings.Repeat("float64, ", sig.TypeParams().Len()), ", ")
 }
@@ -287,7 +289,7 @@ func (d *describer) typeParams(f *model.Function, decl *ast.FuncDecl, sig *types
 	return ok
 }
 
-// instantiate resolves one //mobula:instantiate line; nil if it cannot be resolved, which is a problem.
+// instantiate resolves one //mobula:instantiate line. If that fails, it reports a problem and returns nil.
 func (d *describer) instantiate(decl *ast.FuncDecl, dir ast.Directive) (*types.Signature, *types.TypeList) {
 	name := decl.Name.Name
 	refuse := func(why string) (*types.Signature, *types.TypeList) {
@@ -322,7 +324,8 @@ func (d *describer) instantiate(decl *ast.FuncDecl, dir ast.Directive) (*types.S
 	return sig, inst.TypeArgs
 }
 
-// declaredAt is where the type checker says that something is declared, with a path that differs from machine to machine.
+// declaredAt matches the "declared at" clause of a type error. The clause is removed, because its path differs between
+// machines.
 var declaredAt = regexp.MustCompile(` \(declared at [^)]*\)`)
 
 // instantiated returns the name before the brackets of an instantiation; nil if there are none.

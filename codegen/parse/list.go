@@ -16,7 +16,7 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// listing is what the go command says about the packages that the patterns match, and all that they import.
+// listing holds the go command's metadata for the matched packages and their dependencies.
 type listing struct {
 	// all has every package by its import path; tests are not in it.
 	all map[string]*packages.Package
@@ -59,7 +59,7 @@ func (r *run) listPackages(ctx context.Context) *listing {
 	}
 	roots, err := r.goList(ctx, nil)
 	if err == nil && blocked(roots) {
-		roots, err = r.goList(ctx, withoutOurs(roots))
+		roots, err = r.goList(ctx, withoutGenerated(roots))
 	}
 	if err != nil {
 		r.problems.add(token.Position{}, ListFailed, "the go command could not list the packages", driverPrefix.ReplaceAllString(oneLine(err.Error()), ""),
@@ -88,8 +88,8 @@ func blocked(roots []*packages.Package) bool {
 	return found
 }
 
-// withoutOurs returns an overlay that reduces each generated file in the main module to its package clause.
-func withoutOurs(roots []*packages.Package) map[string][]byte {
+// withoutGenerated returns an overlay that reduces each generated file in the main module to its package clause.
+func withoutGenerated(roots []*packages.Package) map[string][]byte {
 	overlay := map[string][]byte{}
 	seen := map[string]bool{}
 	packages.Visit(roots, nil, func(p *packages.Package) {
@@ -98,7 +98,7 @@ func withoutOurs(roots []*packages.Package) map[string][]byte {
 		}
 		seen[p.Dir] = true
 		for _, name := range goFiles(p.Dir) {
-			if path := filepath.Join(p.Dir, name); IsGenerated(name) && ours(path) {
+			if path := filepath.Join(p.Dir, name); IsGenerated(name) && wasGenerated(path) {
 				overlay[path] = []byte("package " + packageOf(p.Dir, name) + "\n")
 			}
 		}
@@ -129,14 +129,14 @@ func clauseOf(path string) string {
 	return f.Name.Name
 }
 
-// ours reports whether a file exists and has the header of a generated file. One that cannot be read is not ours.
-func ours(path string) bool {
+// wasGenerated reports whether a file is readable and has the header of a generated file.
+func wasGenerated(path string) bool {
 	b, err := os.ReadFile(path)
 	return err == nil && HasHeader(b)
 }
 
-// HasHeader reports whether the content is that of a file that mobula-gen wrote: the header is a line of its own before
-// the package clause, or before everything else in another language.
+// HasHeader reports whether mobula-gen wrote the content. The header must be a whole line, and only line comments and
+// empty lines may precede it.
 func HasHeader(content []byte) bool {
 	for line := range bytes.Lines(content) {
 		line = bytes.TrimRight(line, "\r\n")
@@ -181,12 +181,12 @@ func (l *listing) testsOf(path string) *tests {
 	return l.tests[path]
 }
 
-// isTestBinary reports whether p is the main package of a test binary, which the go command makes up.
+// isTestBinary reports whether p is the main package that the go command generates for a test binary.
 func isTestBinary(p *packages.Package) bool {
 	return strings.HasSuffix(p.ID, ".test") && p.Name == "main" && p.ForTest == "" && strings.HasSuffix(p.PkgPath, ".test")
 }
 
-// testFiles returns the test files of a list, without ours.
+// testFiles returns the test files in a list, except generated files.
 func testFiles(files []string) []string {
 	var out []string
 	for _, f := range files {
@@ -197,7 +197,7 @@ func testFiles(files []string) []string {
 	return out
 }
 
-// own reports whether a package belongs to a module that is being worked on, rather than to a dependency.
+// own reports whether a package belongs to a main module rather than to a dependency.
 func own(p *packages.Package) bool { return p != nil && p.Module != nil && p.Module.Main }
 
 // checkList adds problems for packages that the go command could not find, and for packages that mobula-gen must not write to.
@@ -227,7 +227,7 @@ func (r *run) checkList(l *listing, roots []*packages.Package) {
 	}
 }
 
-// position parses "file:line:column", as far as it goes.
+// position parses "file:line:column". The column, or the line and the column, may be missing.
 func position(dir, text string) token.Position {
 	var p token.Position
 	rest := text
@@ -261,7 +261,7 @@ func position(dir, text string) token.Position {
 // oneLine joins the lines of a message.
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// reach reports whether annotated code is reached from a package: its own, or that of what it imports.
+// reach reports whether a package or any of its dependencies has annotated code.
 func (l *listing) reach(p *packages.Package) bool {
 	if reached, ok := l.reaching[p.ID]; ok {
 		return reached

@@ -79,8 +79,7 @@ func models(t *testing.T, dir string, reduced bool) map[string]*model.Package {
 	return out
 }
 
-// TestReductionChangesNothing checks the shortcut of the type checker against not taking it: what is left out of packages
-// before they are checked makes no difference to the models of all golden packages.
+// TestReductionChangesNothing checks that all golden packages have the same models with and without the reduction.
 func TestReductionChangesNothing(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -92,7 +91,7 @@ func TestReductionChangesNothing(t *testing.T) {
 	}
 }
 
-func TestFileNamesSayTheirPlatform(t *testing.T) {
+func TestPlatformsAreDerivedFromFileNames(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{
 		"a.go": "", "linux.go": "", "a_linux.go": "linux", "a_linux_test.go": "linux", "a_linux_arm64.go": "linux && arm64",
@@ -104,7 +103,7 @@ func TestFileNamesSayTheirPlatform(t *testing.T) {
 	}
 }
 
-func TestConstraintsOfNameAndCommentBothHold(t *testing.T) {
+func TestFileNameAndBuildLineConstraintsAreCombined(t *testing.T) {
 	t.Parallel()
 	for source, want := range map[string]string{
 		"package p\n":                             "linux",
@@ -175,8 +174,8 @@ func scanText(comment string) (*source, []Problem, bool) {
 	return s, ps.sorted(""), true
 }
 
-// FuzzDirective checks that whatever stands above a function is understood, reported, or plainly no directive: a line
-// that the language takes for a directive of ours is never passed over in silence.
+// FuzzDirective checks that a //mobula: directive above a function is never silently ignored. It must either take
+// effect or be reported.
 func FuzzDirective(f *testing.F) {
 	for _, c := range []string{
 		"//mobula:remote", "//mobula:remote cpu=1", "// mobula:remote", "//mobula:Remote", "//mobula:remot", "/* mobula:remote */",
@@ -217,7 +216,7 @@ func TestProseAboutDirectivesIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestProblemIsOneLineWithPlaceAndCode(t *testing.T) {
+func TestProblemIsOneLineWithPositionAndCode(t *testing.T) {
 	t.Parallel()
 	p := Problem{Path: "a/b.go", Line: 3, Column: 7, Code: UnknownOption, What: "what\n happened", Why: "why", Fix: "fix"}
 	if got, want := p.String(), "a/b.go:3:7: MOB106: what happened; why; fix"; got != want {

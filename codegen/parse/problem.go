@@ -72,7 +72,7 @@ func Codes() []Code {
 // the source.
 func (c Code) Environment() bool { return c >= "MOB900" }
 
-// Problem is one thing that is wrong: what it is, why that is so, and how to put it right.
+// Problem is an error or a warning, with its cause and a suggested fix.
 type Problem struct {
 	// Path is the file, relative to the working directory where that is shorter; empty if there is no place to show.
 	Path string `json:"path,omitempty"`
@@ -83,7 +83,7 @@ type Problem struct {
 	What   string `json:"what"`
 	Why    string `json:"why"`
 	Fix    string `json:"fix"`
-	// Warning is true if files are generated all the same.
+	// Warning is true if the problem does not prevent generation.
 	Warning bool `json:"warning,omitempty"`
 }
 
@@ -109,7 +109,7 @@ type problems struct {
 	list []Problem // guarded by mu
 }
 
-// add adds a problem at a position, which may be the zero one.
+// add adds a problem at a position, which may be the zero value.
 func (ps *problems) add(at token.Position, code Code, what, why, fix string) {
 	ps.append(Problem{Path: at.Filename, Line: at.Line, Column: at.Column, Code: code, What: what, Why: why, Fix: fix})
 }

@@ -10,8 +10,9 @@ import (
 
 // reduction says what may be removed from packages before they are type-checked.
 type reduction struct {
-	// methods are the names of methods that count even where their signatures need imports: those that decide how a type
-	// is sent, and those that the module's own interfaces, which may be constraints, ask for.
+	// methods are the names of methods that are kept even if their signatures need imports. They include the methods
+	// that determine a type's encoding. They also include the methods of the module's interfaces, which may be used as
+	// constraints.
 	methods map[string]bool
 }
 
@@ -43,10 +44,12 @@ func newReduction(sources map[string]*source) *reduction {
 	return r
 }
 
-// reduce removes from a file what cannot change how a signature's types are sent: bodies, functions, variables, the types
-// of unexported fields, in other modules most methods that need imports, and then the imports that nothing uses any more.
-// What is left are types, methods, constants, and in a package of the module, whose source s is then given, the functions
-// that are annotated or make an actor. A nil reduction removes nothing: it is the oracle of a test.
+// reduce removes the parts of a file that cannot affect how a signature's types are sent. These are function bodies,
+// functions, variables and the types of unexported fields. In other modules, it also removes most methods that need
+// imports. It then removes the unused imports.
+//
+// Types, methods and constants remain. For a package of the main module, s is its source, and its annotated functions
+// and constructors also remain. A nil reduction removes nothing, which a test uses for comparison.
 func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 	if r == nil {
 		return
@@ -65,7 +68,7 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 		switch d := decl.(type) {
 		case *ast.FuncDecl:
 			d.Body = nil
-			if d.Recv == nil && !keep[d] || d.Recv != nil && s == nil && !r.methods[d.Name.Name] && importing(d) {
+			if d.Recv == nil && !keep[d] || d.Recv != nil && s == nil && !r.methods[d.Name.Name] && usesImport(d) {
 				continue
 			}
 		case *ast.GenDecl:
@@ -80,8 +83,8 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 	reduceImports(f, meta, s)
 }
 
-// importing reports whether a method's signature mentions an import.
-func importing(d *ast.FuncDecl) bool {
+// usesImport reports whether a method's signature refers to an imported package.
+func usesImport(d *ast.FuncDecl) bool {
 	found := false
 	ast.Inspect(d.Type, func(n ast.Node) bool {
 		if _, ok := n.(*ast.SelectorExpr); ok {
@@ -92,8 +95,8 @@ func importing(d *ast.FuncDecl) bool {
 	return found
 }
 
-// hideFields makes numbers of the unexported fields whose types need an import, and empty structures of locks. They are not sent, so all that
-// matters is that something is not sent, and whether that loses anything.
+// hideFields replaces the types of unexported fields that may need an import. A lock becomes struct{}, and any other
+// type becomes int. These fields are not sent, so it only matters that they exist and whether omitting them loses data.
 func hideFields(f *ast.File) {
 	locks := syncName(f)
 	hide := func(n ast.Node) bool {
@@ -137,7 +140,7 @@ func syncName(f *ast.File) string {
 	return ""
 }
 
-// isLockExpr is isLock for a type as it is written, where sync is the name of that package.
+// isLockExpr is like isLock for a type expression. The argument sync is the file's name for package sync.
 func isLockExpr(e ast.Expr, sync string) bool {
 	sel, ok := e.(*ast.SelectorExpr)
 	if !ok {
@@ -147,8 +150,8 @@ func isLockExpr(e ast.Expr, sync string) bool {
 	return ok && x.Name == sync && sel.Sel.Name != "Map"
 }
 
-// measured returns the variables whose length or size an expression of the file takes: the length of an array is a
-// constant, on which types can depend.
+// measured returns the variables that are passed to calls such as len in type and constant declarations. They must be
+// kept, because a type can depend on the length of an array.
 func measured(f *ast.File) map[string]bool {
 	out := map[string]bool{}
 	for _, decl := range f.Decls {

@@ -11,14 +11,14 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// schemas turns Go types into schemas. What can be sent is decided exactly as package codec decides it at run time, so
-// that what passes here passes there.
+// schemas converts Go types to schemas. It applies the rules that package codec applies at run time, so that codec
+// accepts every type that is accepted here.
 type schemas struct {
-	// pkg is the package that is described; its types are named without it.
+	// pkg is the package that is described. Messages name its types without a qualifier.
 	pkg *types.Package
-	// own reports whether a package, by import path, belongs to the module that is being worked on.
+	// own reports whether the package with an import path belongs to the main module.
 	own func(path string) bool
-	// lost is told of each field of that module's structures that is not sent, although nobody has said that it may stay behind.
+	// lost is called for each unexported field in the main module that is not sent and lacks the tag mobula:"-".
 	lost func(f *types.Var)
 	// jsonIgnored are the fields that are not sent because they have the tag json:"-".
 	jsonIgnored []ownedField
@@ -26,19 +26,19 @@ type schemas struct {
 	docs map[token.Pos]string
 	// places are where types, functions and errors of the module are declared, by ID.
 	places map[string]token.Pos
-	// types has the definitions that were made, and faults why one could not be, by the ID of the type.
+	// types holds the definitions by type ID. faults holds the reason for each type that could not be defined.
 	types  model.Types
 	faults map[string]*fault
 }
 
-// fault says why a type cannot be sent. It grows its path on the way up.
+// fault says why a type cannot be sent. Each enclosing type prepends a step to its path.
 type fault struct {
-	// steps lead to the place, outermost first, as in ".Hooks", "[]", ".Fn".
+	// steps is the path to the offending type, outermost first, as in ".Hooks", "[]", ".Fn".
 	steps []string
-	// goType is the type there, and reason why it cannot be sent.
+	// goType is the offending type, and reason explains why it cannot be sent.
 	goType string
 	reason reason
-	// unresolved is true if the type checker could not make sense of the type; at is where.
+	// unresolved is true if the type checker could not resolve the type. In that case, at is its position.
 	unresolved bool
 	at         token.Pos
 }
@@ -55,7 +55,7 @@ var (
 	reasonNoValue   = reason{"it is not a value type", "use another type"}
 )
 
-// under returns the fault as seen from outside, one step up.
+// under returns a copy of the fault with a step prepended to its path.
 func (f *fault) under(step string) *fault {
 	out := *f
 	if step != "" {
@@ -76,7 +76,7 @@ func (f *fault) why(t types.Type, name string) string {
 	return fmt.Sprintf("%s is %s: %s", name+path, f.goType, f.reason.why)
 }
 
-// fix returns what to do about it.
+// fix returns the suggested fix.
 func (f *fault) fix() string {
 	if strings.Contains(strings.Join(f.steps, ""), ".") {
 		return f.reason.fix + `, or mark the field mobula:"-"`
@@ -84,7 +84,7 @@ func (f *fault) fix() string {
 	return f.reason.fix
 }
 
-// baseName returns the name of a declared type, behind pointers; empty if it has none.
+// baseName returns the name of a declared type, after following pointers. It returns "" for other types.
 func baseName(t types.Type) string {
 	for {
 		switch x := types.Unalias(t).(type) {
@@ -138,7 +138,7 @@ func (s *schemas) sendNamed(t *types.Named) *fault {
 		return f
 	}
 	if s.types[id] != nil {
-		return nil // done, or under way
+		return nil // The type is already defined, or is being defined.
 	}
 	if len(id) > idMax {
 		return s.fault(t, reason{"its type arguments are nested too deeply", "use a type whose type arguments do not grow recursively"})
@@ -157,7 +157,7 @@ func (s *schemas) sendNamed(t *types.Named) *fault {
 	return nil
 }
 
-// idMax ends generic types that contain ever larger instances of themselves.
+// idMax limits the length of a type ID. It stops generic types that contain ever larger instances of themselves.
 const idMax = 4096
 
 // maybeUnder is under, for a fault that may be nil.
@@ -206,7 +206,7 @@ func (s *schemas) try(check func() *fault) *fault {
 	return nil
 }
 
-// defineByKind fills the definition of a declared type that is sent as its kind is.
+// defineByKind fills the definition of a declared type whose underlying kind determines its encoding.
 func (s *schemas) defineByKind(d *model.Definition, t *types.Named) (bad *fault) {
 	under := t.Underlying()
 	if st, ok := under.(*types.Struct); ok {
@@ -227,7 +227,7 @@ func (s *schemas) defineByKind(d *model.Definition, t *types.Named) (bad *fault)
 	return bad
 }
 
-// named puts the declared type into a fault that is about the type as a whole.
+// named makes a fault name the declared type instead of its underlying type, if the fault concerns the whole type.
 func (s *schemas) named(f *fault, t types.Type) *fault {
 	if len(f.steps) > 0 || f.unresolved {
 		return f
@@ -235,7 +235,7 @@ func (s *schemas) named(f *fault, t types.Type) *fault {
 	return s.fault(t, f.reason)
 }
 
-// sendKind checks a type that is sent as its kind is.
+// sendKind checks a type whose kind determines its encoding.
 func (s *schemas) sendKind(t types.Type) *fault {
 	switch x := t.(type) {
 	case *types.Basic:
@@ -281,14 +281,15 @@ func (s *schemas) sendMap(t *types.Map) *fault {
 	if f := s.send(t.Key()); f != nil {
 		return f.under("[key]")
 	}
-	if s.unfitKey(t.Key(), false) {
+	if s.isInvalidKey(t.Key(), false) {
 		return s.fault(t.Key(), reasonKey).under("[key]")
 	}
 	return s.send(t.Elem()).maybeUnder("[]")
 }
 
-// unfitKey reports whether a type, or in a part of a key a part, is equal only to itself.
-func (s *schemas) unfitKey(t types.Type, part bool) bool {
+// isInvalidKey reports whether a map key of this type is compared by identity, so that a decoded key would never equal
+// the original. part is true for an element or a field of a key.
+func (s *schemas) isInvalidKey(t types.Type, part bool) bool {
 	form, _ := s.special(t)
 	switch {
 	case form == formRef || form == model.Message || types.Unalias(t) == errorType || form == model.AnyMessage:
@@ -302,10 +303,10 @@ func (s *schemas) unfitKey(t types.Type, part bool) bool {
 	case *types.Interface:
 		return part
 	case *types.Array:
-		return s.unfitKey(x.Elem(), true)
+		return s.isInvalidKey(x.Elem(), true)
 	case *types.Struct:
 		for f := range x.Fields() {
-			if s.unfitKey(f.Type(), true) {
+			if s.isInvalidKey(f.Type(), true) {
 				return true
 			}
 		}
@@ -316,7 +317,7 @@ func (s *schemas) unfitKey(t types.Type, part bool) bool {
 // errorType is the predeclared error.
 var errorType = types.Universe.Lookup("error").Type()
 
-// sendFields checks the fields of a structure, and that nothing would be lost without a word.
+// sendFields checks that the fields of a structure can be sent, and that no data would be lost silently.
 func (s *schemas) sendFields(t types.Type, st *types.Struct) *fault {
 	names := map[string]bool{}
 	hidden := false
@@ -329,7 +330,8 @@ func (s *schemas) sendFields(t types.Type, st *types.Struct) *fault {
 	return nil
 }
 
-// gather checks the fields of structure st of type t, those of flattened ones in place.
+// gather checks the fields of st, which is the underlying structure of t. It includes the fields of flattened
+// structures.
 func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[string]bool, hidden *bool) *fault {
 	for i := range st.NumFields() {
 		f := st.Field(i)
@@ -353,7 +355,9 @@ func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[
 			if f.Embedded() && loses(f.Type()) {
 				return s.fault(f.Type(), reason{"the fields behind an unexported embedded pointer would be lost", "embed it by value"}).under(step)
 			}
-			if s.own(f.Pkg().Path()) && !isEmpty(f.Type()) { // in code of others nobody here can say more, and the runtime refuses what holds something
+			// The user cannot tag a field of another module, so that gets no warning. The runtime refuses such a field
+			// if it is not zero.
+			if s.own(f.Pkg().Path()) && !isEmpty(f.Type()) {
 				s.lost(f)
 			}
 		case names[name]:
@@ -398,7 +402,7 @@ func isJSONIgnored(f *types.Var, tag string) bool {
 	return !tagged && f.Exported() && reflect.StructTag(tag).Get("json") == "-"
 }
 
-// isLock reports whether a type only guards others, so that nobody misses it in another process.
+// isLock reports whether a type is a synchronization primitive, which has no data that another process needs.
 func isLock(t types.Type) bool {
 	name := pathName(t)
 	return strings.HasPrefix(name, "sync.") && name != "sync.Map"
@@ -410,7 +414,7 @@ func isEmpty(t types.Type) bool {
 	return ok && st.NumFields() == 0
 }
 
-// fields describes the fields of a structure, and reports whether they are all that the source has.
+// fields describes the sent fields of a structure, and reports whether all its fields are sent.
 func (s *schemas) fields(st *types.Struct) ([]model.Field, bool, *fault) {
 	var out []model.Field
 	whole := true

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// source is a parsed package of the module that is being worked on.
+// source is a parsed package of the main module.
 type source struct {
 	// nilResults lists, for each function, the results that it may return as nil without an error. The checker sets it.
 	nilResults map[*ast.FuncDecl][]int
 	meta       *packages.Package
-	// files are the files without ours, with comments, in the order of their names.
+	// files are the parsed files with their comments, sorted by name. Generated files are excluded.
 	files []*ast.File
-	// marks are what the directives of the files annotate.
+	// marks are the annotated declarations of the files.
 	marks marks
 	// scope and externalScope have the identifiers at package level of the package and of its external tests.
 	scope, externalScope map[string]bool
@@ -87,7 +87,7 @@ func (r *run) parsePackage(meta *packages.Package) *source {
 		builds = append(builds, s.builds[path])
 		s.scan(r.fset, f, &r.problems)
 	}
-	if len(s.marks.errors) > 0 { // now, since the variables are removed before the types are checked
+	if len(s.marks.errors) > 0 { // This must happen now, because variables are removed before type checking.
 		s.variables = map[string]string{}
 		for _, f := range s.files {
 			documentedVariables(f, s.variables)
@@ -101,7 +101,7 @@ func (r *run) parsePackage(meta *packages.Package) *source {
 	return s
 }
 
-// parseTests parses test files for their names and for directives, which have no business there; it returns the build
+// parseTests adds the identifiers of test files to scope, and reports any directives in them. It returns the build
 // constraints of the files.
 func (r *run) parseTests(paths []string, scope map[string]bool) []string {
 	var builds []string
@@ -115,7 +115,8 @@ func (r *run) parseTests(paths []string, scope map[string]bool) []string {
 	return builds
 }
 
-// parseFile parses a file. It returns nil for one of ours and for one that cannot be parsed, which is a problem.
+// parseFile parses a file. It returns nil for a generated file. If the file cannot be parsed, it reports a problem and
+// returns nil.
 func (r *run) parseFile(path string) *ast.File {
 	content, err := os.ReadFile(path)
 	if err != nil {

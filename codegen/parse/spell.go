@@ -14,7 +14,8 @@ var basicKinds = map[types.BasicKind]model.Kind{
 	types.Complex64: model.Complex64, types.Complex128: model.Complex128, types.String: model.String,
 }
 
-// spell describes a type as it is written. It defines nothing; what cannot be sent at all cannot be spelled either.
+// spell describes a type as it is written, without defining the declared types in it. It returns a fault for kinds that
+// can never be sent, such as functions.
 func (s *schemas) spell(t types.Type) (*model.Type, *fault) {
 	switch x := t.(type) {
 	case *types.Basic:
@@ -67,14 +68,14 @@ func (s *schemas) spellBasic(t *types.Basic) (*model.Type, *fault) {
 	return out, nil
 }
 
-// spellElem completes the description of a type that is made of another.
+// spellElem completes the description of a type that has an element type.
 func (s *schemas) spellElem(out model.Type, elem types.Type, step string) (*model.Type, *fault) {
 	var bad *fault
 	out.Elem, bad = s.spell(elem)
 	return &out, bad.maybeUnder(step)
 }
 
-// spellAlias describes an alias. The predeclared any is no more than its word.
+// spellAlias describes an alias. The predeclared alias any is described as its target.
 func (s *schemas) spellAlias(t *types.Alias) (*model.Type, *fault) {
 	target, bad := s.spell(types.Unalias(t))
 	if bad != nil || t.Obj().Pkg() == nil {
@@ -126,7 +127,8 @@ func nameOf(obj *types.TypeName) model.Name {
 	return n
 }
 
-// constraint describes the constraint of a type parameter; nil if it can only be written in place.
+// constraint describes the constraint of a type parameter. It returns nil for an inline constraint that the stub cannot
+// repeat.
 func (s *schemas) constraint(t types.Type) *model.Type {
 	switch x := t.(type) {
 	case *types.Alias, *types.Named:

@@ -9,7 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// stream notes whether the result of a signature is a stream, and reports one that is not alone. The results are at the positions.
+// stream records whether a signature returns a stream. It reports a problem if the stream has other results beside it.
+// at holds the positions of the results.
 func (d *describer) stream(sig *types.Signature, at []token.Pos, out *model.Signature, what string) bool {
 	n := sig.Results().Len()
 	if out.Fails {
@@ -30,15 +31,14 @@ func (d *describer) stream(sig *types.Signature, at []token.Pos, out *model.Sign
 	return true
 }
 
-// backpressure reports the option of that name on a function that returns no stream.
+// backpressure reports a problem if a function has the option backpressure but returns no stream.
 func (d *describer) backpressure(f *model.Function, decl *ast.FuncDecl) {
 	if f.Options.Backpressure != nil && !f.Signature.Stream {
 		d.problem(decl.Name.Pos(), MisplacedOption, fmt.Sprintf("%s has the option backpressure", f.Name), "it returns no stream", "return an iter.Seq, or remove the option")
 	}
 }
 
-// streamed returns the type of the values that a result gives one by one; nil if it is no stream. A stream is an iter.Seq, or an iter.Seq2 of values with
-// errors.
+// streamed returns T for the stream types iter.Seq[T] and iter.Seq2[T, error]. It returns nil for other types.
 func streamed(t types.Type) types.Type {
 	named, ok := types.Unalias(t).(*types.Named)
 	if !ok {

@@ -10,13 +10,15 @@ import (
 	"strings"
 )
 
-// A takeover never returns in a worker, so its init function has to be the last of the program. Packages are initialised after what they import.
-// Within a package the go command hands the compiler first the files without cgo and then those with it, each in the order of their names, and
-// the compiler runs the init functions in that order. So the file of a takeover has a name behind all others; where a program has files with
-// cgo there are two, one for builds with it and one for builds without. Tests have theirs in the external test package, which imports the tested
-// one: whatever files that has, they come first.
+// In a worker, the takeover never returns, so its init function must be the last of the program. A package is
+// initialised after its imports. Within a package, the go command passes the compiler the files without cgo and then
+// the files with cgo, each sorted by name. The init functions run in that order.
+//
+// So the takeover file gets a name that sorts last. A program with cgo files gets two takeover files, for builds with
+// and without cgo. The takeover of tests is in the external test package. That package imports the package under test,
+// which is therefore initialised first.
 
-// The ends of the names of takeovers.
+// The name suffixes of takeover files.
 const (
 	mainFile = "mobula_main_gen.go"
 	cgoFile  = "mobula_main_gen_cgo.go"
@@ -28,12 +30,13 @@ func IsGenerated(name string) bool {
 	return name == StubFile || strings.HasSuffix(name, mainFile) || strings.HasSuffix(name, cgoFile) || strings.HasSuffix(name, testFile)
 }
 
-// GeneratedIn returns the names of the files in a directory that are called as generated ones are.
+// GeneratedIn returns the file names in a directory for which IsGenerated is true.
 func GeneratedIn(dir string) []string {
 	return slices.DeleteFunc(goFiles(dir), func(name string) bool { return !IsGenerated(name) })
 }
 
-// Annotated reports whether a file in a directory declares something remote, whatever it is built for.
+// Annotated reports whether any file in a directory declares a remote function or an actor, regardless of build
+// constraints.
 func Annotated(dir string) bool {
 	return slices.ContainsFunc(goFiles(dir), func(name string) bool {
 		if IsGenerated(name) || strings.HasSuffix(name, "_test.go") {
@@ -44,7 +47,8 @@ func Annotated(dir string) bool {
 	})
 }
 
-// goFiles returns the names of the Go files in a directory, whatever they are built for, sorted; none if it cannot be read.
+// goFiles returns the sorted names of the Go files in a directory, regardless of build constraints. It returns nil if
+// the directory cannot be read.
 func goFiles(dir string) []string {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -59,12 +63,13 @@ func goFiles(dir string) []string {
 	return names
 }
 
-// lastName returns a name with the given end that sorts behind the files of a directory, tests or others, that are not ours.
+// lastName returns a file name with the given suffix that sorts after the user's files in a directory. It compares a
+// test file only with test files, and other files only with non-test files.
 func lastName(dir, end string) string {
 	name := "zz_" + end
 	for _, other := range goFiles(dir) {
 		if !IsGenerated(other) && strings.HasSuffix(other, "_test.go") == (end == testFile) && other > name {
-			name = strings.TrimSuffix(other, ".go") + "_" + end // an underscore sorts behind a dot
+			name = strings.TrimSuffix(other, ".go") + "_" + end // An underscore sorts after a dot.
 		}
 	}
 	return name
@@ -90,7 +95,7 @@ func usesCgo(dir string) bool {
 	})
 }
 
-// takeovers returns what to write so that workers take over the process of a package's main and of its tests.
+// takeovers returns the takeover files that a package's program and its tests need.
 func (l *listing) takeovers(s *source) []Takeover {
 	var out []Takeover
 	path, dir := s.meta.PkgPath, s.meta.Dir
@@ -99,7 +104,7 @@ func (l *listing) takeovers(s *source) []Takeover {
 		if usesCgo(dir) {
 			with := plain
 			with.File, with.Cgo = lastName(dir, cgoFile), true
-			plain.Build = both(plain.Build, "!cgo")
+			plain.Build = allOf(plain.Build, "!cgo")
 			out = append(out, with)
 		}
 		out = append(out, plain)
@@ -108,12 +113,12 @@ func (l *listing) takeovers(s *source) []Takeover {
 	if t == nil || t.binary == nil || !l.reach(t.binary) || len(t.internal)+len(t.external) == 0 {
 		return out
 	}
-	test := Takeover{File: lastName(dir, testFile), Package: s.meta.Name + "_test", Build: both(s.build, s.internalBuild)}
+	test := Takeover{File: lastName(dir, testFile), Package: s.meta.Name + "_test", Build: allOf(s.build, s.internalBuild)}
 	if len(t.external) > 0 {
 		test.Package, test.Build, test.Scope = t.importer.Name, s.externalBuild, s.externalScope
 	}
 	if len(s.files)+len(t.internal) > 0 {
-		test.Tested = path // else there is no such package
+		test.Tested = path // A directory with only external tests has no package to import.
 	}
 	return append(out, test)
 }

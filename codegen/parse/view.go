@@ -10,7 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
-// views marks the parameters that a function reads in place, as the option view names them, and reports names for which that means nothing.
+// views marks the parameters that the option view lists. It reports unknown names, and parameters that cannot be read
+// in place.
 func (d *describer) views(f *model.Function, decl *ast.FuncDecl) {
 	for _, name := range f.Options.Views {
 		refuse := func(why, fix string) {
@@ -37,7 +38,7 @@ func (d *describer) views(f *model.Function, decl *ast.FuncDecl) {
 				refuse("only slices of numbers and of bytes can be read in place, and there is none in "+in.Signature.Params[i].Type.ID(), "remove it from view=")
 				break
 			}
-			in.Signature.Params = slices.Clone(in.Signature.Params) // the function's own list may be the same
+			in.Signature.Params = slices.Clone(in.Signature.Params) // The slice may be shared with f.Signature.
 			in.Signature.Params[i].View = true
 		}
 	}

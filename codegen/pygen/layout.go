@@ -8,10 +8,10 @@ import (
 	"github.com/mobula-dev/mobula/codegen/schema"
 )
 
-// lineMax is how long lines of code become: what ruff and black have by default.
+// lineMax is the default line length of ruff and black.
 const lineMax = 88
 
-// call writes a call, or what looks like one, on one line if it fits, and else with a line for each argument.
+// call writes a call, a decorator or a class header. If it does not fit on one line, each argument gets its own line.
 func (f *file) call(indent, before string, args []string, after string) {
 	layout(&f.body, indent, before, args, after)
 }
@@ -23,7 +23,8 @@ func layout(b *strings.Builder, indent, before string, args []string, after stri
 		return
 	}
 	b.WriteString(indent + before + "(\n")
-	if inner := indent + "    " + strings.Join(args, ", "); len(args) == 1 && !strings.HasPrefix(args[0], "*") { // a comma would be of the formatter's making
+	// The formatter adds no trailing comma after a single argument.
+	if inner := indent + "    " + strings.Join(args, ", "); len(args) == 1 && !strings.HasPrefix(args[0], "*") {
 		b.WriteString(inner + "\n")
 	} else {
 		for _, a := range args {
@@ -33,7 +34,7 @@ func layout(b *strings.Builder, indent, before string, args []string, after stri
 	b.WriteString(indent + ")" + after + "\n")
 }
 
-// signature writes the first line of a function, or its first lines.
+// signature writes the header of a function, and wraps it if it is too long.
 func (f *file) signature(indent, name string, params []string, result string) {
 	line := indent + "def " + name + "(" + strings.Join(params, ", ") + ") -> " + result + ":"
 	if width(line) <= lineMax || len(params) == 0 {
@@ -126,7 +127,7 @@ func docstring(indent, text string) string {
 		text = text[:len(text)-1] + `\"`
 	}
 	lines := strings.Split(strings.TrimLeft(text, " \n"), "\n")
-	common := -1 // what all lines but the first are indented by, as formatters see it
+	common := -1 // the common indentation of all lines after the first, which formatters remove
 	for _, line := range lines[1:] {
 		if rest := strings.TrimLeft(line, " "); rest != "" && (common < 0 || len(line)-len(rest) < common) {
 			common = len(line) - len(rest)
@@ -145,7 +146,7 @@ func docstring(indent, text string) string {
 	return indent + `"""` + strings.Join(lines, "\n") + end + "\n"
 }
 
-// quote returns text as a string of Python.
+// quote returns text as a Python string literal.
 func quote(text string) string {
 	quoted := strconv.Quote(text)
 	if strings.Contains(text, `"`) && !strings.Contains(text, `'`) && !strings.Contains(text, `\`) {
@@ -162,13 +163,13 @@ var keywords = map[string]bool{
 	"return": true, "try": true, "while": true, "with": true, "yield": true,
 }
 
-// builtins are the names that annotations and declarations need to have their meaning.
+// builtins are the names that generated annotations and declarations use, so they must not be shadowed.
 var builtins = map[string]bool{
 	"bool": true, "bytes": true, "classmethod": true, "complex": true, "datetime": true, "dict": true, "field": true, "float": true, "int": true, "list": true,
 	"np": true, "object": true, "str": true, "stubs": true, "timedelta": true, "tuple": true, "dataclass": true, "annotations": true, "mobula": true,
 }
 
-// word returns a name that is no keyword.
+// word appends an underscore to a name that is a keyword.
 func word(name string) string {
 	if keywords[name] {
 		return name + "_"
@@ -176,7 +177,7 @@ func word(name string) string {
 	return name
 }
 
-// safe returns a name that is no keyword, and hides nothing that the module needs.
+// safe appends an underscore to a name that is a keyword or would shadow a name in builtins.
 func safe(name string) string {
 	if builtins[name] {
 		return name + "_"
@@ -184,7 +185,7 @@ func safe(name string) string {
 	return word(name)
 }
 
-// class returns the name of a class, which hides nothing that the module needs.
+// class returns a class name that does not shadow a reserved name.
 func class(name string) string {
 	if name = word(schema.Pascal(name)); slices.Contains(reserved, name) {
 		return name + "_"

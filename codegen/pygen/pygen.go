@@ -1,6 +1,8 @@
-// Package pygen writes a typed Python module from a schema: dataclasses, enums and errors, and functions and actors that are declared as Python has them.
+// Package pygen writes a typed Python module from a schema. The module declares dataclasses, enums, errors, functions
+// and actors.
 //
-// What it writes is to be read, and is as ruff formats it. It depends on nothing but its input: the same schema gives the same bytes.
+// The output is meant to be read, and matches ruff's formatting. It is deterministic: the same schema gives the same
+// bytes.
 package pygen
 
 import (
@@ -14,8 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// Module returns a Python module for what a schema describes. The header is its first line, without the mark of a comment. An error is a *schema.NameError: two things
-// would have one name.
+// Module returns the Python module for a schema. The header is the text of its first line, without the comment marker.
+// If a name is invalid or two names collide, the error is a *schema.NameError.
 func Module(s *schemav1.Schema, header string) ([]byte, error) {
 	f := newFile(schema.Lift(s))
 	if err := f.take(); err != nil {
@@ -34,12 +36,12 @@ type file struct {
 	schema *schemav1.Schema
 	body   strings.Builder
 	scope  schema.Scope
-	// names are those of the definitions and the actors, by their ids.
+	// names maps the ids of definitions and actors to their Python names.
 	names map[string]string
 	types map[string]*schemav1.Definition
-	// imports are the imported names, by module; checked are those for type checkers alone.
+	// imports are the imported names, by module. checked are the names that are imported only under TYPE_CHECKING.
 	imports, checked map[string]map[string]bool
-	// numbers are the aliases of arrays that a call takes, by element type.
+	// numbers are the type aliases for array parameters, by element type.
 	numbers map[string]string
 	source  string
 }
@@ -70,7 +72,7 @@ func (f *file) use(module, name string) string {
 	return name
 }
 
-// check imports a name for type checkers alone.
+// check imports a name under TYPE_CHECKING.
 func (f *file) check(module, name string) string {
 	if f.checked[module] == nil {
 		f.checked[module] = map[string]bool{}
@@ -83,7 +85,7 @@ func (f *file) check(module, name string) string {
 // p writes a line.
 func (f *file) p(format string, args ...any) { fmt.Fprintf(&f.body, format+"\n", args...) }
 
-// take gives everything its name.
+// take reserves the names of all definitions, actors and functions.
 func (f *file) take() error {
 	for _, d := range f.schema.GetDefinitions() {
 		name := class(d.GetName())
@@ -109,7 +111,7 @@ func (f *file) take() error {
 	return nil
 }
 
-// functionName returns the name of a function, with its type arguments behind it.
+// functionName returns the name of a function, followed by its type arguments.
 func (f *file) functionName(fn *schemav1.Function) string {
 	return safe(schema.Snake(schema.FunctionWord(fn, f.names)))
 }
@@ -147,7 +149,7 @@ func (f *file) decorate(indent, decorator string, fn *schemav1.Function, known [
 // local returns the name of a function within its module, and of a method within its class.
 func (f *file) local(fn *schemav1.Function) string { return contract.Local(f.schema, fn.GetId()) }
 
-// result returns the type that a function is declared to return, and changes its decorator where it is not that of one value.
+// result returns the return type of a function. For a stream or several results, it also changes the decorator.
 func (f *file) result(fn *schemav1.Function, decorator *string) string {
 	switch results := fn.GetResults(); {
 	case fn.GetStream():
@@ -187,7 +189,7 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 		t := f.typ(p.GetType(), taken)
 		switch {
 		case p.GetVariadic() && f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO:
-			out = append(out, "*"+name+": "+t) // sent as one list, in which refs stay refs
+			out = append(out, "*"+name+": "+t) // The values are sent as one list, so refs among them are not resolved.
 			continue
 		case p.GetVariadic():
 			out = append(out, "*"+name+": "+f.use("mobula.stubs", "Arg")+"["+t+"]")
@@ -244,7 +246,7 @@ func (f *file) constructors(a *schemav1.Actor, scope *schema.Scope) error {
 		}
 		f.p("\n    @classmethod")
 		f.signature("    ", name(fn), append([]string{"cls"}, params...), f.use("typing", "Self"))
-		f.doc("        ", or(fn.GetDoc(), "Makes an actor."))
+		f.doc("        ", or(fn.GetDoc(), "Creates an actor."))
 		args := []string{quote(f.local(fn))}
 		byName := false
 		for _, p := range params {
@@ -254,7 +256,7 @@ func (f *file) constructors(a *schemav1.Actor, scope *schema.Scope) error {
 			}
 			byName = byName || strings.HasPrefix(passed, "*")
 			if f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO {
-				passed = strings.TrimPrefix(passed, "*") // one list
+				passed = strings.TrimPrefix(passed, "*") // Go takes variadic arguments as one list.
 			}
 			if passed != "*" {
 				args = append(args, passed)
@@ -300,7 +302,7 @@ func or(text, other string) string {
 	return text
 }
 
-// whole puts the module together.
+// whole assembles the module.
 func (f *file) whole(header string) []byte {
 	var b strings.Builder
 	b.WriteString("# " + header + "\n")
@@ -353,7 +355,8 @@ func (f *file) sourceLine(language string) string {
 	return fmt.Sprintf("%s = stubs.Source(\n    %s,\n    %s,\n    %s\"\"\"\n    %s\n    \"\"\",\n)\n", f.source, args[0], args[1], prefix, strings.ReplaceAll(text, "\n", "\n    "))
 }
 
-// imports writes imports as isort orders them: those of the standard library, or the others.
+// imports writes one section of imports in isort's order. The section has third-party modules if others is true, and
+// standard modules otherwise.
 func imports(b *strings.Builder, indent string, from map[string]map[string]bool, others bool) {
 	first := true
 	for _, module := range slices.SortedFunc(maps.Keys(from), func(a, b string) int { return strings.Compare(strings.ToLower(a), strings.ToLower(b)) }) {
@@ -379,7 +382,7 @@ func imports(b *strings.Builder, indent string, from map[string]map[string]bool,
 	}
 }
 
-// order is that of isort: constants, classes, others.
+// order returns isort's rank of a name: constants come first, then classes, then other names.
 func order(name string) int {
 	switch {
 	case strings.ToUpper(name) == name && len(name) > 1:

@@ -10,10 +10,10 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// position is where a type stands.
+// position says whether a type is used for a parameter (taken), or for a result or a field (held).
 type position bool
 
-// What a call takes may be more general than what a program gets and keeps.
+// A parameter may have a more general type than a result or a field.
 const (
 	held  position = false
 	taken position = true
@@ -92,7 +92,7 @@ func (f *file) join(types []*schemav1.Type, between string, at position) string 
 	return strings.Join(out, between)
 }
 
-// tensor returns the type of an array of numbers. A call takes a list too, where it has one dimension.
+// tensor returns the type of a numeric array. A one-dimensional parameter also accepts a sequence.
 func (f *file) tensor(t *schemav1.Type, at position) string {
 	f.check("numpy.typing", "NDArray")
 	element := "np.generic"
@@ -137,7 +137,7 @@ func pythonNumber(element string) string {
 	return "int"
 }
 
-// definitions writes what is declared.
+// definitions writes the declared types.
 func (f *file) definitions() error {
 	all := slices.SortedFunc(slices.Values(f.schema.GetDefinitions()), func(a, b *schemav1.Definition) int {
 		return strings.Compare(f.names[a.GetId()], f.names[b.GetId()])
@@ -156,7 +156,7 @@ func (f *file) definitions() error {
 			err = f.structure(d)
 		case schemav1.Definition_FORM_ERROR:
 			err = f.failure(d)
-		default: // an alias, which stands above
+		default: // Aliases were written above.
 		}
 		if err != nil {
 			return err
@@ -165,14 +165,15 @@ func (f *file) definitions() error {
 	return nil
 }
 
-// alias writes a type that is sent as another is.
+// alias writes a type alias for a plain, text or binary type.
 func (f *file) alias(d *schemav1.Definition) {
 	text := "str"
 	switch d.GetForm() {
 	case schemav1.Definition_FORM_BINARY:
 		text = "bytes"
 	case schemav1.Definition_FORM_PLAIN:
-		if text = f.typ(d.GetType(), held); strings.ContainsAny(text, "[| ") || f.mentions(d.GetType()) { // may name what comes later, or is for checkers alone
+		// The type is quoted, because it may use names that are declared later or imported only for type checkers.
+		if text = f.typ(d.GetType(), held); strings.ContainsAny(text, "[| ") || f.mentions(d.GetType()) {
 			text = quote(text)
 		}
 	default: // text
@@ -181,7 +182,7 @@ func (f *file) alias(d *schemav1.Definition) {
 	f.doc("", d.GetDoc())
 }
 
-// mentions reports whether a type is one of the module.
+// mentions reports whether a type refers to a declaration by its id.
 func (f *file) mentions(t *schemav1.Type) bool { return t.GetId() != "" }
 
 func (f *file) enum(d *schemav1.Definition) error {
@@ -234,7 +235,8 @@ func (f *file) failure(d *schemav1.Definition) error {
 	return nil
 }
 
-// wireNames writes a decorator with the names that the fields have in the source, and checks those that they get.
+// wireNames writes a decorator that lists the wire names of the fields. It also checks that their Python names are
+// valid and unique.
 func (f *file) wireNames(d *schemav1.Definition, decorator string, args []string) error {
 	scope := schema.Scope{Language: "Python"}
 	var omitted []string
@@ -262,13 +264,13 @@ func (f *file) omitsNone(field *schemav1.Field) bool {
 		kind != schemav1.Type_KIND_OPTIONAL && kind != schemav1.Type_KIND_ANY && kind != schemav1.Type_KIND_NIL
 }
 
-// ofErrors are the attributes that every error has.
-var ofErrors = []string{"add_note", "args", "call_site", "cause", "error", "execution", "hint", "type_name", "with_traceback"}
+// errorAttributes are the attributes that every error has.
+var errorAttributes = []string{"add_note", "args", "call_site", "cause", "error", "execution", "hint", "type_name", "with_traceback"}
 
 // fieldName returns the name of a field.
 func fieldName(d *schemav1.Definition, field *schemav1.Field) string {
 	name := safe(schema.Snake(field.GetName()))
-	if d.GetForm() == schemav1.Definition_FORM_ERROR && slices.Contains(ofErrors, name) {
+	if d.GetForm() == schemav1.Definition_FORM_ERROR && slices.Contains(errorAttributes, name) {
 		name += "_"
 	}
 	return name
@@ -295,7 +297,7 @@ func (f *file) fields(d *schemav1.Definition, defaults bool) {
 	}
 }
 
-// zero returns the value of a field that is left out; empty for one that has to be given.
+// zero returns the default value of an optional field, or "" if its type has no default.
 func (f *file) zero(t *schemav1.Type) string {
 	switch t.GetKind() {
 	case schemav1.Type_KIND_OPTIONAL, schemav1.Type_KIND_ANY, schemav1.Type_KIND_NIL:
@@ -345,7 +347,7 @@ func withDefault(name, arg, typ, value string) string {
 	return name + ": " + arg + "[" + typ + "] = " + value
 }
 
-// option is an option of an annotation, as Python knows it.
+// option maps an option of an annotation to a Python keyword argument.
 type option struct {
 	name, python string
 	write        func(f *file, value string) string

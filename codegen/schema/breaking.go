@@ -11,17 +11,17 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// Change is a difference between two versions of what can be called.
+// Change is a difference between two versions of a schema.
 type Change struct {
-	// ID is the identity of the function, the type or the error in question, with the module before it.
+	// ID identifies the affected function, type or error, qualified by its module.
 	ID string `json:"id"`
 	// Breaks is true if callers that were generated for the old version no longer work.
 	Breaks bool `json:"breaks"`
-	// What says what has changed.
+	// What describes the change.
 	What string `json:"what"`
 }
 
-// Compare lists what has changed between two versions of some modules, sorted: what breaks first.
+// Compare returns the sorted changes between two versions of some modules. Breaking changes come first.
 func Compare(old, now []*schemav1.Schema) ([]Change, error) {
 	var out []Change
 	modules := map[string]*schemav1.Schema{}
@@ -120,7 +120,7 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 	return out, nil
 }
 
-// valuesOf returns the names of an enum's values, by the values.
+// valuesOf maps each value of an enum to its name.
 func valuesOf(d *schemav1.Definition) map[string]string {
 	out := map[string]string{}
 	for _, v := range d.GetValues() {

@@ -9,7 +9,7 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// definitions describes the declared types that were mentioned, and those that these mention.
+// definitions describes the needed declared types, including those that other definitions refer to.
 func (c *converter) definitions() []*schemav1.Definition {
 	done := map[string]*schemav1.Definition{}
 	for len(done) < len(c.needed) {
@@ -42,8 +42,8 @@ func (c *converter) definition(id string) *schemav1.Definition {
 	return out
 }
 
-// isEnum reports whether the constants of a type are what its values are chosen from: texts, or numbers without gaps. Others are units, such as KiB, or
-// flags.
+// isEnum reports whether a type's constants enumerate its values. That needs at least two constants, which are strings
+// or consecutive integers. Other constants are taken to be flags, or units such as KiB.
 func isEnum(d *model.Definition) bool {
 	if len(d.Constants) < 2 {
 		return false
@@ -60,7 +60,7 @@ func isEnum(d *model.Definition) bool {
 	return len(all) > 1 && all[len(all)-1]-all[0] == int64(len(all)-1)
 }
 
-// values describes the constants of an enum; of several names for one value the first.
+// values describes the constants of an enum. If several constants have the same value, it keeps the first.
 func values(d *model.Definition) []*schemav1.EnumValue {
 	isText := d.Underlying.Target().Kind == model.String
 	seen := map[model.Constant]bool{}
@@ -80,7 +80,7 @@ func values(d *model.Definition) []*schemav1.EnumValue {
 	return out
 }
 
-// nameOf returns the name of a type for generated code: that of the source, and those of its arguments behind it.
+// nameOf returns the name of a type in generated code: its source name, followed by the names of its type arguments.
 func nameOf(t *model.Type) string {
 	t = t.Target()
 	var b strings.Builder
@@ -107,7 +107,8 @@ func nameOf(t *model.Type) string {
 // exported returns the name with its first letter in upper case.
 func exported(name string) string { return strings.ToUpper(name[:1]) + name[1:] }
 
-// distinguish puts the names of packages before names that several definitions have. Those of the package itself keep theirs.
+// distinguish prefixes the package name to each name that several definitions share. Definitions of the package m keep
+// their names.
 func distinguish(definitions []*schemav1.Definition, m *model.Package) {
 	count := map[string]int{}
 	for _, d := range definitions {

@@ -61,7 +61,7 @@ func packageName(name string) string { return strings.Join(Words(name), "") }
 type goModel struct {
 	schema      *schemav1.Schema
 	definitions map[string]*schemav1.Definition
-	// actors are the names of the handles' actors, by id.
+	// actors maps the id of each actor to its Go name.
 	actors map[string]string
 	scope  Scope
 }
@@ -104,7 +104,7 @@ func (g *goModel) id(local string) string {
 	return g.schema.GetModule() + "." + local
 }
 
-// options reads the options that concern callers, and leaves out the rest.
+// options parses the options of a schema's function or actor. An invalid option gives a *NameError.
 func options(texts map[string]string, on model.Target, id string) (model.Options, error) {
 	var out model.Options
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
@@ -151,7 +151,7 @@ func (g *goModel) function(f *schemav1.Function, name, outer string, on model.Ta
 			sig.Params = append(sig.Params, param)
 		case p.GetOptional():
 			param.Name, param.Doc = GoName(p.GetName()), defaultOf(p)
-			if nilless(param.Type) { // nil means that the argument is not given
+			if cannotBeNil(param.Type) { // nil means that the argument is not given
 				param.Type = &model.Type{Kind: model.Pointer, Elem: param.Type}
 			}
 			sig.Optional = append(sig.Optional, param)
@@ -227,7 +227,7 @@ func (g *goModel) typ(t *schemav1.Type) *model.Type {
 		return &model.Type{Kind: model.Map, Key: g.typ(t.GetKey()), Elem: element()}
 	case schemav1.Type_KIND_OPTIONAL:
 		if e := element(); e.Kind == model.Slice || e.Kind == model.Map || e.Kind == model.Any || e.Kind == model.Pointer || e.Kind == model.Error {
-			return e // which can be nil
+			return e // This type can already be nil.
 		}
 		return &model.Type{Kind: model.Pointer, Elem: element()}
 	case schemav1.Type_KIND_TENSOR:
@@ -249,7 +249,7 @@ func (g *goModel) typ(t *schemav1.Type) *model.Type {
 	}
 }
 
-// tuple returns an array where all elements have one type. Go has no other tuples.
+// tuple returns an array type if all elements have the same type, and []any otherwise.
 func (g *goModel) tuple(t *schemav1.Type) *model.Type {
 	var first *model.Type
 	for _, e := range t.GetElements() {
@@ -279,7 +279,7 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 				return nil, err
 			}
 			t := g.typ(f.GetType())
-			if f.GetOptional() && nilless(t) { // nil means that the field is not given, because the zero value is a valid value
+			if f.GetOptional() && cannotBeNil(t) { // nil means that the field is not given, because the zero value is a valid value
 				t = &model.Type{Kind: model.Pointer, Elem: t}
 			}
 			tag := fmt.Sprintf("mobula:%q", f.GetName())
@@ -307,7 +307,7 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 	return out, nil
 }
 
-// nilless reports whether a type has no nil.
-func nilless(t *model.Type) bool {
+// cannotBeNil reports whether a type has no nil value.
+func cannotBeNil(t *model.Type) bool {
 	return !slices.Contains([]model.Kind{model.Slice, model.Map, model.Any, model.Pointer, model.Error}, t.Kind)
 }

@@ -4,14 +4,14 @@ import (
 	"strings"
 )
 
-// initialisms are written in capitals in names of Go.
+// initialisms are the words that Go names write in capitals.
 var initialisms = map[string]bool{
 	"acl": true, "api": true, "ascii": true, "cpu": true, "css": true, "dns": true, "eof": true, "gpu": true, "guid": true, "html": true, "http": true, "https": true,
 	"id": true, "ip": true, "json": true, "ml": true, "os": true, "ram": true, "rpc": true, "sla": true, "smtp": true, "sql": true, "ssh": true, "tcp": true, "tls": true,
 	"ttl": true, "udp": true, "ui": true, "uid": true, "uri": true, "url": true, "utf8": true, "uuid": true, "vm": true, "xml": true,
 }
 
-// GoName writes an identifier as Go has exported ones: MaxRetries, OwnerID.
+// GoName converts an identifier to an exported Go name, such as MaxRetries or OwnerID.
 func GoName(name string) string {
 	words := Words(name)
 	for i, w := range words {
@@ -24,7 +24,7 @@ func GoName(name string) string {
 	return strings.Join(words, "")
 }
 
-// GoParam writes an identifier as Go has parameters: maxRetries, ownerID.
+// GoParam converts an identifier to a Go parameter name, such as maxRetries or ownerID.
 func GoParam(name string) string {
 	words := Words(name)
 	if len(words) == 0 {

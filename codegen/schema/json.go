@@ -14,13 +14,13 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// Limits of a file with schemas: what people write by hand or generate is far below them.
+// The limits of a schema file. Real schemas are far below them.
 const (
 	// SizeMax is the longest file, in bytes.
 	SizeMax = 16 << 20
-	// depthMax is how deep types nest.
+	// depthMax is the maximum nesting depth of a type.
 	depthMax = 100
-	// itemsMax is how many functions, actors and definitions a schema has together.
+	// itemsMax is the maximum total number of functions, actors and definitions in a schema.
 	itemsMax = 100_000
 )
 
@@ -39,14 +39,16 @@ func Write(schemas ...*schemav1.Schema) ([]byte, error) {
 		whole = slices.Concat([]byte("["), whole, []byte("]"))
 	}
 	var out bytes.Buffer
-	if err := json.Indent(&out, whole, "", "  "); err != nil { // which also removes the spaces that protojson adds at random
+	// Indent also removes the spaces that protojson adds at random.
+	if err := json.Indent(&out, whole, "", "  "); err != nil {
 		return nil, fmt.Errorf("indent a schema: %w", err)
 	}
 	out.WriteByte('\n')
 	return out.Bytes(), nil
 }
 
-// entry matches where a function, an actor or a definition begins in compact JSON. Within a text its quotes would be escaped.
+// entry matches the start of a function, an actor or a definition in compact JSON. It cannot match inside a string,
+// where quotes are escaped.
 var entry = regexp.MustCompile(`\{("name":"[^"]*",)?"id":`)
 
 // Compact returns a schema as JSON for a literal in generated code: without backquotes, and with a line for each function, actor and definition, so that
@@ -63,8 +65,8 @@ func Compact(s *schemav1.Schema) (string, error) {
 	return strings.ReplaceAll(entry.ReplaceAllString(out.String(), "\n$0"), "`", `\u0060`), nil
 }
 
-// Read reads what Write has written, or a generator for another language, and checks it. What a later version has added is passed over. An error says where it is
-// in the file, in the words of its names.
+// Read parses and checks the output of Write, or of a generator for another language. It ignores fields that a later
+// version has added. An error names the part of the schema that is invalid.
 func Read(text []byte) ([]*schemav1.Schema, error) {
 	if len(text) > SizeMax {
 		return nil, fmt.Errorf("it has %d bytes, and a schema has %d at most", len(text), SizeMax)
@@ -98,7 +100,7 @@ func Read(text []byte) ([]*schemav1.Schema, error) {
 	return out, nil
 }
 
-// Check reports what is wrong with a schema: the first thing, with where it is.
+// Check returns the first error in a schema, with its location.
 func Check(s *schemav1.Schema) error {
 	c := &check{ids: map[string]bool{}}
 	switch {
@@ -156,7 +158,7 @@ func (c *check) errorf(format string, args ...any) error {
 	return fmt.Errorf("%s: %s", strings.Join(c.at, ", "), fmt.Sprintf(format, args...))
 }
 
-// within checks something one level below.
+// within runs a check with a step appended to the current location.
 func (c *check) within(step string, f func() error) error {
 	c.at = append(c.at, step)
 	err := f()
@@ -249,7 +251,7 @@ func (c *check) fields(fields []*schemav1.Field, depth int) error {
 	return nil
 }
 
-// typ checks a type, and that it has what its kind needs.
+// typ checks that a type has the fields that its kind requires.
 func (c *check) typ(t *schemav1.Type, depth int) error {
 	if depth > depthMax {
 		return c.errorf("its type nests more than %d levels deep", depthMax)
@@ -297,7 +299,7 @@ func isNumber(t *schemav1.Type) bool {
 	return slices.ContainsFunc(slices.Collect(elements), func(n *schemav1.Type) bool { return proto.Equal(n, t) })
 }
 
-// elements yields the types of which arrays are made.
+// elements yields the valid element types of arrays.
 func elements(yield func(*schemav1.Type) bool) {
 	for _, n := range numbers {
 		if !yield(n) {

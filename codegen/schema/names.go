@@ -11,25 +11,26 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// NameError says that something cannot have the name that it would get in another language.
+// NameError means that a declaration's name is invalid, or collides with another name, in the target language.
 type NameError struct {
-	// ID is the identity of the function, the actor or the definition where it is.
+	// ID identifies the affected function, actor or definition.
 	ID string
-	// What says what is wrong, Why why, and Fix what to do.
+	// What describes the problem, Why gives its cause, and Fix suggests a remedy.
 	What, Why, Fix string
 }
 
 // Error implements error.
 func (e *NameError) Error() string { return e.What + "; " + e.Why + "; " + e.Fix }
 
-// Scope has the names of one scope of a generated file, with what has each in the source.
+// Scope tracks the names in one scope of a generated file, and the source declaration of each name.
 type Scope struct {
-	// Language is that of the file, for people: "Python".
+	// Language is the file's language as messages name it, such as "Python".
 	Language string
 	names    map[string]string
 }
 
-// Take takes a name for what the source calls so; id is the identity under which its place in the source is known. A name can be taken once.
+// Take reserves a name for the declaration that source describes. If the name is invalid or already taken, it returns a
+// *NameError with the given id, which locates the declaration.
 func (s *Scope) Take(name, source, id string) error {
 	if !IsIdentifier(name) {
 		return &NameError{id, fmt.Sprintf("%s has no name in %s", source, s.Language), "it is not an identifier in that language", "give it a name that consists of letters, digits and underscores"}
@@ -44,7 +45,8 @@ func (s *Scope) Take(name, source, id string) error {
 	return nil
 }
 
-// Fresh returns the name, or the first with a number behind it that nothing has, and takes it for the file's own use.
+// Fresh reserves and returns an unused name for the file's own use. If the name is taken, it appends the first number
+// that makes it unique.
 func (s *Scope) Fresh(name string) string {
 	out := name
 	for i := 2; s.names[out] != ""; i++ {
@@ -54,7 +56,8 @@ func (s *Scope) Fresh(name string) string {
 	return out
 }
 
-// Lift returns a copy of a schema in which structures without a name have one: that of where they stand. Languages without such structures need nothing else.
+// Lift returns a copy of a schema in which each anonymous structure is a definition, named after the place where it is
+// used. Generators then need no support for anonymous structures.
 func Lift(s *schemav1.Schema) *schemav1.Schema {
 	s = proto.CloneOf(s)
 	taken := map[string]bool{}
@@ -117,7 +120,8 @@ func Lift(s *schemav1.Schema) *schemav1.Schema {
 	return s
 }
 
-// orNumber returns the name of a parameter for a type, or what it is and its number.
+// orNumber returns a parameter's name as a part of a type name. For an unnamed parameter, it returns what, followed by
+// the parameter's number unless it is the first.
 func orNumber(name, what string, i int) string {
 	switch {
 	case name != "":
@@ -129,8 +133,9 @@ func orNumber(name, what string, i int) string {
 	}
 }
 
-// Constructor returns what a constructor is called beside others of its actor: nothing for the one that has the actor's name, "FromFile" for
-// "NewAccountFromFile" and "Savings" for "NewSavings".
+// Constructor returns the name that distinguishes a constructor from the actor's other constructors. For an actor
+// Account, that is "FromFile" for NewAccountFromFile and "Savings" for NewSavings. It is "" for NewAccount, and for an
+// actor's only constructor.
 func Constructor(a *schemav1.Actor, f *schemav1.Function) string {
 	name := f.GetName()
 	if name == a.GetName() || name == "__init__" || name == "constructor" || len(a.GetConstructors()) == 1 {
@@ -154,7 +159,8 @@ func ErrorName(name string) string {
 	return name
 }
 
-// Member returns the name of a value of an enum without that of the enum, which many have before or behind it: ColorRed, ActiveStatus.
+// Member returns the name of an enum value. If all values have the enum's name as a prefix or as a suffix, that part is
+// removed: ColorRed becomes Red, and ActiveStatus becomes Active.
 func Member(d *schemav1.Definition, name string) string {
 	for _, cut := range []func(string, string) (string, bool){strings.CutPrefix, strings.CutSuffix} {
 		whole := true
@@ -170,7 +176,7 @@ func Member(d *schemav1.Definition, name string) string {
 	return name
 }
 
-// TypeWord returns a type as a part of a name; names are those of declared types by their ids.
+// TypeWord converts a type to a part of an identifier. names maps the ids of declared types to their names.
 func TypeWord(t *schemav1.Type, names map[string]string) string {
 	word := strings.ToLower(strings.TrimPrefix(t.GetKind().String(), "KIND_"))
 	if t.GetBits() > 0 && (t.GetBits() != 64 || t.GetKind() == schemav1.Type_KIND_FLOAT) {
@@ -188,7 +194,8 @@ func TypeWord(t *schemav1.Type, names map[string]string) string {
 	}
 }
 
-// FunctionWord returns the name of a function with its type arguments behind it; names are those of declared types by their ids.
+// FunctionWord returns the name of a function, followed by its type arguments. names maps the ids of declared types to
+// their names.
 func FunctionWord(f *schemav1.Function, names map[string]string) string {
 	words := []string{f.GetName()}
 	for _, a := range f.GetArguments() {

@@ -1,5 +1,6 @@
-// Package schema describes what can be called remotely in the neutral terms of proto/mobula/schema/v1, whatever language it is written in: it makes such
-// a description of a Go package, and reads and writes them as JSON. Generators for Python and TypeScript need nothing else.
+// Package schema describes remote functions and actors in the language-neutral format of proto/mobula/schema/v1. It
+// builds the schema of a Go package, and reads and writes schemas as JSON. A schema is the only input of the Python and
+// TypeScript generators.
 package schema
 
 import (
@@ -74,7 +75,7 @@ func (c *converter) functions(f *model.Function) []*schemav1.Function {
 		}
 		for i, p := range in.Signature.Results {
 			result := &schemav1.Parameter{Name: named(p.Name), Type: c.typ(p.Type)}
-			if fails { // who returns an error returns a value when there is none
+			if fails { // A function that can return an error is assumed to return a non-nil value on success.
 				pointer := result.GetType().GetKind() == schemav1.Type_KIND_OPTIONAL
 				result.Type = c.held(p.Type)
 				// The type stays as it is, because an optional type would break the contracts of existing stubs.
@@ -101,8 +102,9 @@ func named(name string) string {
 	return name
 }
 
-// held describes a type where Go programs write a pointer to a structure and mean the structure: as a parameter, as a result beside an error, in a list and in a
-// map. Elsewhere a pointer is something that may be missing.
+// held describes a type in a position where a pointer to a structure conventionally means the structure itself. These
+// positions are parameters, results with an error, and elements of lists, maps and refs. Elsewhere, a pointer is an
+// optional value.
 func (c *converter) held(t *model.Type) *schemav1.Type {
 	if t.Target().Kind == model.Pointer {
 		elem := t.Target().Elem.Target()
@@ -163,7 +165,7 @@ func (c *converter) typ(t *model.Type) *schemav1.Type {
 	}
 }
 
-// actorID returns the identity of the actor that a generated type of handles is for; empty for the type of all handles.
+// actorID returns the ID of the actor of a generated handle type. It returns "" for mobula.Handle.
 func actorID(n model.Name) string {
 	actor := strings.TrimSuffix(n.Name, "Handle")
 	if actor == "" {
@@ -186,7 +188,7 @@ func (c *converter) list(t *model.Type) *schemav1.Type {
 	}
 }
 
-// base returns what a type is sent as, behind declared types of plain ones.
+// base resolves aliases and Plain declared types to the type that is sent.
 func (c *converter) base(t *model.Type) *model.Type {
 	for {
 		t = t.Target()

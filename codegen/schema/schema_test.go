@@ -12,7 +12,7 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// What a Go package becomes is in golden files, which the tests of cmd/mobula-gen compare.
+// The tests of cmd/mobula-gen check the schemas of Go packages against golden files.
 
 // shop is a schema with a bit of everything.
 const shop = `{
@@ -47,7 +47,7 @@ func TestSchemasAreReadAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoSchemaIsRefusedWithItsPlace(t *testing.T) {
+func TestInvalidSchemasAreRefusedWithTheLocation(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ old, now, want string }{
 		{shop, "", "it is empty"},
@@ -77,7 +77,7 @@ func TestWhatIsNoSchemaIsRefusedWithItsPlace(t *testing.T) {
 	}
 }
 
-// FuzzRead checks that no file makes trouble, and that what is read can be written and read again.
+// FuzzRead checks that Read never panics, and that every accepted schema survives a round trip.
 func FuzzRead(f *testing.F) {
 	f.Add([]byte(shop))
 	f.Add([]byte("[" + shop + "]"))
@@ -115,7 +115,7 @@ func TestIdentifiersAreSplitIntoWords(t *testing.T) {
 	}
 }
 
-func TestStructuresWithoutANameAreNamedAfterTheirPlace(t *testing.T) {
+func TestAnonymousStructuresAreNamedAfterTheirUse(t *testing.T) {
 	t.Parallel()
 	read, err := Read([]byte(strings.Replace(shop, `{"kind": "KIND_INT"}`, `{"kind": "KIND_LIST", "element": {"kind": "KIND_STRUCTURE", "fields": [
 		{"name": "x", "type": {"kind": "KIND_STRUCTURE"}}]}}`, 1)))

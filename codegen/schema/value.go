@@ -20,7 +20,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
-// Find returns the function of that name: within its module, or with the module before it. An error names those that are near.
+// Find returns the function with the given name, which may be qualified by its module. If there is none, the error
+// suggests a similar name or lists the known functions.
 func Find(schemas []*schemav1.Schema, name string) (*schemav1.Schema, *schemav1.Function, error) {
 	var known []string
 	for _, s := range schemas {
@@ -39,8 +40,9 @@ func Find(schemas []*schemav1.Schema, name string) (*schemav1.Schema, *schemav1.
 	return nil, nil, fmt.Errorf("there is no function %s; there are %s", name, strings.Join(known[:min(len(known), 20)], ", "))
 }
 
-// Arguments reads the arguments of a function from JSON: an object by the names of the parameters, or a list. What JSON has no form for is text: bytes in base64, times as
-// in RFC 3339, durations as "1.5s".
+// Arguments reads the arguments of a function from JSON. The JSON is a list, or an object whose keys are the parameter
+// names. Values that JSON cannot represent are strings: bytes use base64, times use RFC 3339, and durations look like
+// "1.5s".
 func Arguments(s *schemav1.Schema, f *schemav1.Function, text []byte) ([]any, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
@@ -134,8 +136,8 @@ type reader struct {
 	types map[string]*schemav1.Definition
 }
 
-func wrong(at string, t *schemav1.Type, v any) error {
-	text, _ := json.Marshal(v) // it was JSON
+func typeMismatch(at string, t *schemav1.Type, v any) error {
+	text, _ := json.Marshal(v) // v was decoded from JSON, so this cannot fail.
 	return fmt.Errorf("%s is %s, and %s is wanted", at, clip(string(text)), strings.ToLower(strings.TrimPrefix(t.GetKind().String(), "KIND_")))
 }
 
@@ -154,13 +156,13 @@ func (r reader) value(t *schemav1.Type, v any, at string) (any, error) {
 	object, isObject := v.(map[string]any)
 	parsed := func(out any, err error) (any, error) {
 		if err != nil || !isText {
-			return nil, wrong(at, t, v)
+			return nil, typeMismatch(at, t, v)
 		}
 		return out, nil
 	}
 	switch t.GetKind() {
 	case schemav1.Type_KIND_ANY:
-		return whatever(v), nil
+		return untypedValue(v), nil
 	case schemav1.Type_KIND_OPTIONAL:
 		if v == nil {
 			return nil, nil
@@ -220,10 +222,10 @@ func (r reader) value(t *schemav1.Type, v any, at string) (any, error) {
 	default:
 		return nil, fmt.Errorf("%s cannot be given as JSON: call the function from a program", at)
 	}
-	return nil, wrong(at, t, v)
+	return nil, typeMismatch(at, t, v)
 }
 
-// whole returns an integer as the smallest type that holds it.
+// whole returns an integer as an int64 if it fits, and as a *big.Int otherwise.
 func whole(n *big.Int) any {
 	if n.IsInt64() {
 		return n.Int64()
@@ -231,25 +233,25 @@ func whole(n *big.Int) any {
 	return n
 }
 
-// whatever returns JSON as plain data.
-func whatever(v any) any {
+// untypedValue converts decoded JSON to plain data, for a parameter of type any.
+func untypedValue(v any) any {
 	switch v := v.(type) {
 	case json.Number:
 		if n, ok := new(big.Int).SetString(v.String(), 10); ok {
 			return whole(n)
 		}
-		x, _ := v.Float64() // JSON has no others
+		x, _ := v.Float64() // Any other JSON number is a float.
 		return x
 	case []any:
 		out := make([]any, len(v))
 		for i, e := range v {
-			out[i] = whatever(e)
+			out[i] = untypedValue(e)
 		}
 		return out
 	case map[string]any:
 		out := make(map[string]any, len(v))
 		for k, e := range v {
-			out[k] = whatever(e)
+			out[k] = untypedValue(e)
 		}
 		return out
 	default:
@@ -281,7 +283,8 @@ func (r reader) entries(t *schemav1.Type, object map[string]any, at string) (any
 	out := make(map[any]any, len(object))
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		k, err := r.value(t.GetKey(), key, at+"."+key)
-		if _, bad := strconv.ParseFloat(key, 64); err != nil && bad == nil { // JSON has no other keys than text
+		// JSON keys are always strings, so a numeric key is tried again as a number.
+		if _, bad := strconv.ParseFloat(key, 64); err != nil && bad == nil {
 			k, err = r.value(t.GetKey(), json.Number(key), at+"."+key)
 		}
 		if err != nil {
@@ -331,18 +334,19 @@ func (r reader) declared(d *schemav1.Definition, v any, at string) (any, error) 
 				return value.GetNumber(), nil
 			}
 		}
-	default: // what it is sent as
+	default: // Other forms are read as their underlying type.
 	}
 	return r.value(d.GetType(), v, at)
 }
 
-// Plain returns a result as JSON can have it: the reverse of what Arguments reads. Numbers that JSON lacks are text.
+// Plain converts a result to a value that JSON can represent, in the formats that Arguments reads. NaN, infinities and
+// complex numbers become strings.
 func Plain(v any) any {
 	switch v := v.(type) {
 	case nil, bool, string, *big.Int:
 		return v
 	case []byte:
-		return v // in base64
+		return v // Package json encodes bytes in base64.
 	case float64:
 		if math.IsNaN(v) || math.IsInf(v, 0) {
 			return fmt.Sprint(v)

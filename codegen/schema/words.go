@@ -30,8 +30,8 @@ func Words(name string) []string {
 	return out
 }
 
-// begins reports whether the capital at i begins a word: behind a small letter or a digit, or as the last of several capitals, unless what follows is only the s
-// of a plural, as in "IDs".
+// begins reports whether the capital letter at i begins a word. It does if the previous character is not a capital, or
+// if a lower-case letter follows. A plural s, as in "IDs", does not count as such a letter.
 func begins(runes []rune, i int) bool {
 	if !unicode.IsUpper(runes[i-1]) {
 		return true
@@ -55,7 +55,7 @@ func Camel(name string) string {
 	return strings.Join(words, "")
 }
 
-// Pascal writes an identifier as MaxRetries. The capitals that it has stay.
+// Pascal converts an identifier to the style MaxRetries. It keeps existing capitals.
 func Pascal(name string) string {
 	var b strings.Builder
 	for part := range strings.FieldsFuncSeq(name, func(r rune) bool { return r == '_' || r == '-' || r == '.' || r == ' ' || r == '$' }) {

@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// lineMax is how long lines become, and a tab counts as two columns: biome's defaults.
+// lineMax is biome's default line length. A tab counts as two columns.
 const lineMax = 80
 
 func width(line string) int { return len([]rune(line)) + strings.Count(line, "\t") }
 
-// signature is a type argument: a type of functions, a list of parameters, or a name.
+// signature is a type argument: a function type, a parameter list or a name.
 type signature struct {
 	params []string
 	result string
@@ -48,7 +48,8 @@ func (s signature) lines(indent, after string) string {
 	return b.String()
 }
 
-// generic writes a call with type arguments: with the name alone if that is all there is to say and it fits the line, and else with an object.
+// generic writes a call with type arguments. If there are no properties and the call fits on one line, its argument is
+// just the name. Otherwise its argument is an object.
 func (f *file) generic(before string, args []signature, name string, properties []string, last string) {
 	var texts []string
 	for _, a := range args {
@@ -123,7 +124,7 @@ func split(text string) []string {
 	return append(out, text[start:])
 }
 
-// object returns an object behind a key of some width.
+// object formats an object literal that follows a key. The argument key is the number of columns that the key takes.
 func object(indent string, properties []string, key int) string {
 	line := "{ " + strings.Join(properties, ", ") + " }"
 	if width(indent+line)+key <= lineMax {
@@ -138,7 +139,7 @@ func object(indent string, properties []string, key int) string {
 	return b.String()
 }
 
-// member writes a member of an interface whose type has a function for its argument.
+// member writes an interface member whose type is generic, with a function type as its argument.
 func (f *file) member(before string, s signature) {
 	if line := before + "<" + s.text() + ">;"; width(line) <= lineMax {
 		f.p("%s", line)
@@ -184,7 +185,7 @@ func (f *file) doc(indent, text string) {
 	}
 }
 
-// comment returns text as a comment that editors show.
+// comment returns text as a JSDoc comment.
 func comment(indent, text string) string {
 	text = strings.ReplaceAll(strings.Trim(text, "\n"), "*/", "* /")
 	if !strings.Contains(text, "\n") {
@@ -199,7 +200,7 @@ func comment(indent, text string) string {
 	return b.String()
 }
 
-// quote returns text as a string of TypeScript.
+// quote returns text as a TypeScript string literal.
 func quote(text string) string {
 	if strings.Contains(text, `"`) && !strings.ContainsAny(text, `'\`) {
 		return "'" + text + "'"

@@ -1,6 +1,8 @@
-// Package tsgen writes a typed TypeScript module from a schema: interfaces, unions and errors, and functions and actors with the types that they have.
+// Package tsgen writes a typed TypeScript module from a schema. The module declares interfaces, unions, errors,
+// functions and actors.
 //
-// What it writes is to be read, and is as biome formats it by default. It depends on nothing but its input: the same schema gives the same bytes.
+// The output is meant to be read, and matches biome's default formatting. It is deterministic: the same schema gives
+// the same bytes.
 package tsgen
 
 import (
@@ -14,8 +16,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// Module returns a TypeScript module for what a schema describes. The header is its first line, without the mark of a comment. An error is a *schema.NameError: two
-// things would have one name.
+// Module returns the TypeScript module for a schema. The header is the text of its first line, without the comment
+// marker. If a name is invalid, two names collide, or a parameter cannot be passed from TypeScript, the error is a
+// *schema.NameError.
 func Module(s *schemav1.Schema, header string) ([]byte, error) {
 	f := &file{
 		schema: schema.Lift(s), scope: schema.Scope{Language: "TypeScript"}, names: map[string]string{}, types: map[string]*schemav1.Definition{},
@@ -37,12 +40,12 @@ type file struct {
 	schema *schemav1.Schema
 	body   strings.Builder
 	scope  schema.Scope
-	// names are those of the definitions and the actors, by their ids.
+	// names maps the ids of definitions and actors to their TypeScript names.
 	names map[string]string
 	types map[string]*schemav1.Definition
 	// imports are the names that are imported from mobula; types begin with "type ".
 	imports map[string]bool
-	// shaped are the plain definitions that are being looked at, which may mention themselves.
+	// shaped holds the plain definitions that are being visited, so that recursive types terminate.
 	shaped map[string]bool
 }
 
@@ -63,7 +66,7 @@ var reserved = map[string]bool{
 	"URL": true, "source": true, "stubs": true, "undefined": true,
 }
 
-// words are those that cannot be names.
+// words are the reserved words of TypeScript.
 var words = func() map[string]bool {
 	out := map[string]bool{}
 	for word := range strings.FieldsSeq(`arguments await break case catch class const continue debugger default delete do else enum eval export extends false finally for
@@ -74,7 +77,7 @@ var words = func() map[string]bool {
 	return out
 }()
 
-// safe returns a name that is no word of the language, and hides nothing that the module needs.
+// safe appends an underscore to a name that is a reserved word or would shadow a name that the module needs.
 func safe(name string) string {
 	if words[name] || reserved[name] {
 		return name + "_"
@@ -82,7 +85,7 @@ func safe(name string) string {
 	return name
 }
 
-// take gives everything its name.
+// take reserves the names of all definitions, actors, functions and shapes.
 func (f *file) take() error {
 	for _, d := range f.schema.GetDefinitions() {
 		name := safe(schema.Pascal(d.GetName()))
@@ -123,7 +126,7 @@ func (f *file) take() error {
 	return nil
 }
 
-// functionName returns the name of a function, with its type arguments behind it.
+// functionName returns the name of a function, followed by its type arguments.
 func (f *file) functionName(fn *schemav1.Function) string {
 	return safe(schema.Camel(schema.FunctionWord(fn, f.names)))
 }
@@ -150,7 +153,7 @@ func (f *file) functions() error {
 	return nil
 }
 
-// result returns the type of what a function returns.
+// result returns the return type of a function.
 func (f *file) result(fn *schemav1.Function) string {
 	var out []string
 	for _, r := range fn.GetResults() {
@@ -199,9 +202,10 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 		t := f.typ(p.GetType(), taken)
 		switch {
 		case p.GetVariadic() && f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO:
-			out = append(out, name+": "+listOf(t)) // one list, as Go has it
+			out = append(out, name+": "+listOf(t)) // Go takes variadic arguments as one list.
 		case p.GetVariadic():
-			out = append(out, "..."+name+": "+strings.TrimPrefix(listOf(t), "readonly ")) // or Parameters<F> is never
+			// With a readonly rest parameter, Parameters<F> would be the type never.
+			out = append(out, "..."+name+": "+strings.TrimPrefix(listOf(t), "readonly "))
 		case i >= optional:
 			out = append(out, name+"?: "+t)
 		default:
@@ -211,7 +215,8 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 	return out, nil
 }
 
-// shapes returns what a declaration says of the values of a function: nothing where they are plain.
+// shapes returns the properties that describe how a function's arguments and results are converted. Plain data needs no
+// such properties.
 func (f *file) shapes(fn *schemav1.Function) []string {
 	var takes, out []string
 	used := 0
@@ -247,7 +252,7 @@ func (f *file) shapes(fn *schemav1.Function) []string {
 	return out
 }
 
-// actors writes the types of handles, and what makes actors.
+// actors writes the handle types and the constructors of the actors.
 func (f *file) actors() error {
 	for _, a := range slices.SortedFunc(slices.Values(f.schema.GetActors()), func(a, b *schemav1.Actor) int {
 		return strings.Compare(f.names[a.GetId()], f.names[b.GetId()])
@@ -281,12 +286,13 @@ func (f *file) actors() error {
 	return nil
 }
 
-// takes returns the property takes, without others.
+// takes removes all properties except takes.
 func takes(properties []string) []string {
 	return slices.DeleteFunc(properties, func(p string) bool { return !strings.HasPrefix(p, "takes: ") })
 }
 
-// methods writes the interface of an actor's handle and the names of its methods, and returns what these are called.
+// methods writes the interface of an actor's handle, and a constant that describes its methods. It returns the
+// constant's name, or "{}" if the actor has no methods.
 func (f *file) methods(a *schemav1.Actor) (string, error) {
 	name := f.names[a.GetId()]
 	scope := schema.Scope{Language: "TypeScript"}
@@ -302,7 +308,7 @@ func (f *file) methods(a *schemav1.Actor) (string, error) {
 		return strings.Compare(schema.Camel(x.GetName()), schema.Camel(y.GetName()))
 	}) {
 		method := schema.Camel(fn.GetName())
-		if method == "then" { // an await would call it
+		if method == "then" { // Awaiting the handle would call a method with this name.
 			method += "_"
 		}
 		if err := scope.Take(method, "method "+fn.GetName()+" of "+a.GetName(), fn.GetId()); err != nil {
@@ -338,7 +344,7 @@ func (f *file) methods(a *schemav1.Actor) (string, error) {
 	return constant, nil
 }
 
-// whole puts the module together.
+// whole assembles the module.
 func (f *file) whole(header string) []byte {
 	var b strings.Builder
 	b.WriteString("// " + header + "\n\n")
@@ -373,7 +379,7 @@ func (f *file) whole(header string) []byte {
 	return []byte(b.String())
 }
 
-// escapeTemplate returns text as it stands in a template literal.
+// escapeTemplate escapes text for a template literal.
 func escapeTemplate(text string) string {
 	return strings.NewReplacer("\\", "\\\\", "`", "\\`", "${", "\\${").Replace(text)
 }

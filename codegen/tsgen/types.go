@@ -9,10 +9,10 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// position is where a type stands.
+// position says whether a type is used for a parameter (taken), or for a result or a field (held).
 type position bool
 
-// What a call takes may be more general than what a program gets and keeps.
+// A parameter may have a more general type than a result or a field.
 const (
 	held  position = false
 	taken position = true
@@ -94,9 +94,9 @@ func (f *file) join(types []*schemav1.Type, between string, at position) string 
 	return strings.Join(out, between)
 }
 
-// isText reports whether a type is text, so that objects can have it for keys.
+// isText reports whether a type is a string, so that it can be the key of an object.
 func (f *file) isText(t *schemav1.Type) bool {
-	for range len(f.types) + 1 { // a type may be made of itself
+	for range len(f.types) + 1 { // The loop is bounded, because a type may be recursive.
 		if t.GetKind() != schemav1.Type_KIND_DECLARED {
 			break
 		}
@@ -109,7 +109,7 @@ func (f *file) isText(t *schemav1.Type) bool {
 	return t.GetKind() == schemav1.Type_KIND_STRING
 }
 
-// typedArray returns the class of arrays of one dimension; empty if JavaScript has none.
+// typedArray returns the typed array class for a one-dimensional array, or "" if no class applies.
 func typedArray(t *schemav1.Type) string {
 	e := t.GetElement()
 	if t.GetRank() != 1 || e == nil {
@@ -125,7 +125,7 @@ func typedArray(t *schemav1.Type) string {
 	return fmt.Sprint(name, e.GetBits(), "Array")
 }
 
-// tensor returns the type of an array of numbers. A call takes a list too, where it has one dimension.
+// tensor returns the type of a numeric array. A one-dimensional parameter also accepts an ordinary array.
 func (f *file) tensor(t *schemav1.Type, at position) string {
 	array := typedArray(t)
 	switch {
@@ -144,7 +144,8 @@ func (f *file) tensor(t *schemav1.Type, at position) string {
 	}
 }
 
-// shape returns the expression for the shape of a type; empty for plain data.
+// shape returns the expression for a type's shape, which tells the client how to convert its values. It returns "" for
+// plain data.
 func (f *file) shape(t *schemav1.Type) string {
 	of := func(maker string, parts ...*schemav1.Type) string {
 		var args []string
@@ -221,7 +222,7 @@ func or(text, other string) string {
 	return text
 }
 
-// declaredShape returns the shape of a declared type. One that is made of itself is taken as it comes.
+// declaredShape returns the shape of a declared type. Where a plain type refers to itself, the shape is stubs.anything.
 func (f *file) declaredShape(id string) string {
 	d := f.types[id]
 	switch d.GetForm() {
@@ -244,7 +245,7 @@ func (f *file) declaredShape(id string) string {
 // shapeName returns the name of the constant with the shape of a structure.
 func (f *file) shapeName(id string) string { return schema.Camel(f.names[id]) + "Shape" }
 
-// writes reports whether values of a type are sent in another form than they have here.
+// writes reports whether values of a type must be converted before they are sent.
 func (f *file) writes(t *schemav1.Type) bool {
 	switch t.GetKind() {
 	case schemav1.Type_KIND_LIST, schemav1.Type_KIND_OPTIONAL:
@@ -266,7 +267,7 @@ func (f *file) writes(t *schemav1.Type) bool {
 	}
 }
 
-// definitions writes what is declared.
+// definitions writes the declared types.
 func (f *file) definitions() error {
 	for _, d := range slices.SortedFunc(slices.Values(f.schema.GetDefinitions()), func(a, b *schemav1.Definition) int {
 		return strings.Compare(f.names[a.GetId()], f.names[b.GetId()])
@@ -306,7 +307,7 @@ func (f *file) enum(d *schemav1.Definition) error {
 	scope := schema.Scope{Language: "TypeScript"}
 	for _, v := range d.GetValues() {
 		key := schema.Member(d, v.GetName())
-		if strings.ToUpper(key) == key { // RED, as Python has it
+		if strings.ToUpper(key) == key { // Python writes enum members in capitals, such as RED.
 			key = strings.ToLower(key)
 		}
 		key = schema.Pascal(key)
@@ -324,10 +325,11 @@ func (f *file) enum(d *schemav1.Definition) error {
 	return nil
 }
 
-// field returns the name of a field, and what says how it is called there and which shape it has.
+// field returns the TypeScript name of a field, and the property that gives its wire name and its shape.
 func (f *file) field(d *schemav1.Definition, field *schemav1.Field) (name, known string) {
 	name = schema.Camel(field.GetName())
-	if d.GetForm() == schemav1.Definition_FORM_ERROR && slices.Contains([]string{"cause", "message", "name", "stack"}, name) { // which every error has
+	// Every error already has these properties.
+	if d.GetForm() == schemav1.Definition_FORM_ERROR && slices.Contains([]string{"cause", "message", "name", "stack"}, name) {
 		name += "_"
 	}
 	known = name + ": " + quote(field.GetName())
@@ -360,7 +362,7 @@ func (f *file) structure(d *schemav1.Definition) error {
 	return nil
 }
 
-// fields writes fields, and returns what says how they are called there.
+// fields writes the fields of a definition, and returns the properties that give their wire names and shapes.
 func (f *file) fields(d *schemav1.Definition, modifiers string) ([]string, error) {
 	scope := schema.Scope{Language: "TypeScript"}
 	var out []string
@@ -401,7 +403,7 @@ func (f *file) failure(d *schemav1.Definition) error {
 	return nil
 }
 
-// option is an option of an annotation, as TypeScript knows it.
+// option maps an option of an annotation to a TypeScript property.
 type option struct {
 	name, typescript string
 	write            func(value string) string
@@ -409,7 +411,7 @@ type option struct {
 
 func plain(value string) string { return value }
 
-// names writes names of errors as a list; none are all errors.
+// names formats error names as a list. An empty value means all errors, and gives "true".
 func names(value string) string {
 	if value == "" {
 		return "true"

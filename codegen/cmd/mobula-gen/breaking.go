@@ -11,7 +11,7 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// compare says what has changed since a schema was written, and which callers that breaks.
+// compare reports the changes since an old schema, and which of them break callers.
 func (s session) compare(r *report, c command, packages []*parse.Package) {
 	root, err := filepath.Abs(s.dir)
 	if err != nil {
@@ -62,7 +62,7 @@ func breaks(changes []schema.Change) bool {
 	return slices.ContainsFunc(changes, func(c schema.Change) bool { return c.Breaks })
 }
 
-// noSchema is the problem of a file that is none.
+// noSchema returns the problem for a file that is not a valid schema.
 func noSchema(path string, err error) parse.Problem {
 	return parse.Problem{
 		Path: path, Code: parse.NoSchema, What: "the file is not a schema", Why: err.Error(),
@@ -70,5 +70,5 @@ func noSchema(path string, err error) parse.Problem {
 	}
 }
 
-// errNoOld is returned for a comparison with nothing.
+// errNoOld is returned if the breaking command is given no old schema.
 var errNoOld = fmt.Errorf("breaking needs a schema to compare with: write one with -schema old.json at the version that is in use")

@@ -54,7 +54,7 @@ func (p *project) generate(t *testing.T, args ...string) {
 	}
 }
 
-// deploy puts the modules in place, with texts replaced in them.
+// deploy restores the modules, applies pairs of text replacements, and compiles the TypeScript module.
 func (p *project) deploy(t *testing.T, texts ...string) {
 	t.Helper()
 	for _, name := range []string{"prices.py", "words.ts"} {
@@ -65,7 +65,7 @@ func (p *project) deploy(t *testing.T, texts ...string) {
 	p.run(t, "node", describeTypeScript, "--beside", "words.ts")
 }
 
-// run runs a command, before which variables may stand, and returns what it prints.
+// run runs a command, which may start with environment assignments, and returns its standard output.
 func (p *project) run(t *testing.T, command ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 2*time.Minute)
@@ -94,14 +94,14 @@ func (p *project) drive(t *testing.T, lazy string, want ...string) {
 	}
 }
 
-func TestStubsOfEachLanguageMeetModulesThatHaveChanged(t *testing.T) { //nolint:tparallel // they change one directory
+func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) { //nolint:tparallel // the subtests modify a shared directory
 	t.Parallel()
 	p := newProject(t)
 	p.run(t, p.tsc)
 	if out := p.run(t, p.node, "call", "words.json", "shout", "--json", `{"text": "hi"}`); out != "\"hi!\"\n" {
 		t.Errorf("mobula call says %s", out)
 	}
-	t.Run("additions break nobody", func(t *testing.T) {
+	t.Run("additions are compatible", func(t *testing.T) {
 		p.deploy(t, "    cents: int\n", "    cents: int\n    note: str = ''\n", "*, times", "tax: float = 0, *, times", "text: string", "text: string, _n?: number",
 			"import mobula\n", "import mobula\n@mobula.remote\ndef untyped(x, y: 'Unknown', **more): ...\n")
 		p.drive(t, "", "9 13 hi!")
@@ -117,14 +117,14 @@ func TestStubsOfEachLanguageMeetModulesThatHaveChanged(t *testing.T) { //nolint:
 			p.drive(t, "1", "call: ", c.file, c.want)
 		})
 	}
-	t.Run("without its schema the names of a module count", func(t *testing.T) {
+	t.Run("a module without a schema is checked by its names", func(t *testing.T) {
 		p.deploy(t, "shout", "yell")
 		if err := os.Remove(filepath.Join(p.dir, "js", "words.js.schema.json")); err != nil {
 			t.Fatal(err)
 		}
 		p.drive(t, "", "connect: ", "shout: it is gone")
 	})
-	t.Run("a folder in the place of a module that is not there stops nobody", func(t *testing.T) {
+	t.Run("a folder named like a missing module does not block other calls", func(t *testing.T) {
 		p.deploy(t)
 		writeFile(t, filepath.Join(p.dir, "prices", "prices.go"), "")
 		if err := os.Remove(filepath.Join(p.dir, "prices.py")); err != nil {
@@ -150,11 +150,12 @@ func TestStubsOfEachLanguageMeetModulesThatHaveChanged(t *testing.T) { //nolint:
 			}
 		}
 		writeFile(t, filepath.Join(p.dir, "stored.json"), text)
-		p.generate(t, "check", "-go", "generated", "stored.json") // nothing that stubs are made of was lost
+		p.generate(t, "check", "-go", "generated", "stored.json") // The stored schemas must produce the same stubs.
 	})
 }
 
-// storedSchemas runs the program of Go at a node, and returns what that says of the job after a restart.
+// storedSchemas runs the Go program on a node, restarts the node, and returns the schemas that it has stored for the
+// job.
 func (p *project) storedSchemas(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "node") //nolint:usetesting // the test's name is too long for the path of a socket

@@ -41,7 +41,7 @@ func TestGoStubsOfOtherLanguagesAreGoldenAndPassVet(t *testing.T) {
 	}
 }
 
-func TestNamesThatGoCannotHaveAreRefused(t *testing.T) {
+func TestInvalidGoNamesAreRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for what, functions := range map[string]string{

@@ -10,7 +10,7 @@ import (
 // contextLines is how many lines around a change a diff shows.
 const contextLines = 3
 
-// editsMax is how many lines may differ before a diff stops looking for what is common: its cost grows with their square.
+// editsMax limits the search for the shortest diff, whose cost is quadratic in the number of changed lines.
 const editsMax = 2000
 
 // edit is one line of a diff: kept (' '), removed ('-') or added ('+').
@@ -46,8 +46,8 @@ func unified(path string, old, now []byte) string {
 	return b.String()
 }
 
-// hunkEnd returns where the hunk with the change at first ends: where so many lines are kept that the context of the next
-// change does not touch.
+// hunkEnd returns the end of the hunk whose first change is at the index first. A hunk includes all following changes
+// whose context lines overlap.
 func hunkEnd(edits []edit, first int) int {
 	last := first
 	for i := first; i < len(edits) && i-last <= 2*contextLines; i++ {
@@ -95,7 +95,8 @@ func lines(text []byte) []string {
 	return out
 }
 
-// diff returns the shortest way from a to b, or if that is too long the one that replaces everything in the middle.
+// diff returns the shortest edit script from a to b. If that has more than editsMax changes, diff instead replaces
+// everything between the common prefix and the common suffix.
 func diff(a, b []string) []edit {
 	head := 0
 	for head < len(a) && head < len(b) && a[head] == b[head] {
@@ -123,8 +124,9 @@ func diff(a, b []string) []edit {
 	return out
 }
 
-// shortest finds the shortest edits by the greedy algorithm of Myers (An O(ND) Difference Algorithm, 1986): reach[k] is
-// how far in a one gets on diagonal k, where x-y = k, with d edits. It gives up beyond editsMax.
+// shortest finds the shortest edit script with the greedy algorithm of Myers (An O(ND) Difference Algorithm, 1986).
+// reach holds, for each diagonal k = x-y, the furthest index x in a that d edits can reach. It gives up after editsMax
+// edits.
 func shortest(a, b []string) ([]edit, bool) {
 	limit := min(len(a)+len(b), editsMax)
 	reach := make([]int, 2*limit+3)
@@ -150,8 +152,8 @@ func shortest(a, b []string) ([]edit, bool) {
 	return nil, false
 }
 
-// backtrack reads the edits from the trace, last first. trace[d] holds what was reached before step d, from diagonal -d
-// to d.
+// backtrack recovers the edits by walking the trace backwards. trace[d] holds the values of reach before step d, for
+// the diagonals -d to d.
 func backtrack(a, b []string, trace [][]int) []edit {
 	var out []edit
 	x, y := len(a), len(b)

@@ -58,7 +58,7 @@ func commonLines(a, b []string) int {
 	return table[len(a)][len(b)]
 }
 
-func TestDiffLeadsFromOldToNewByTheShortestWay(t *testing.T) {
+func TestDiffIsCorrectAndMinimal(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.SliceOfN(rapid.SampledFrom([]string{"a\n", "b\n", "c\n"}), 1, 40)
@@ -94,7 +94,7 @@ func TestDiffOfVeryDifferentTextsReplacesAll(t *testing.T) {
 	}
 }
 
-func TestDiffSaysWhenTheLastLineIsNotEnded(t *testing.T) {
+func TestDiffReportsAMissingFinalNewline(t *testing.T) {
 	t.Parallel()
 	const want = "--- a/f\n+++ b/f\n@@ -1,1 +1,1 @@\n-a\n\\ No newline at end of file\n+a\n"
 	if got := unified("f", []byte("a"), []byte("a\n")); got != want {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// TestOtherLanguagesAreGoldenAndPassTheirCheckers generates Python and TypeScript for all archives at once, compares what was written with what the archives have, and
-// shows it to the formatters and type checkers of both languages.
+// TestOtherLanguagesAreGoldenAndPassTheirCheckers generates Python and TypeScript for all archives, and compares the
+// output with the golden files. It then runs the formatters and type checkers of both languages on the output.
 func TestOtherLanguagesAreGoldenAndPassTheirCheckers(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/golden")
@@ -68,7 +68,7 @@ func tool(t *testing.T, path, command string) string {
 	return path
 }
 
-// accept runs a checker and reports what it finds.
+// accept runs a checker, and fails the test if the checker fails.
 func accept(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
@@ -78,7 +78,8 @@ func accept(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
-// readAnnotations evaluates those of every function and method, as its first call does.
+// readAnnotations is a Python program that evaluates the annotations of every function and method, as a first call
+// does.
 const readAnnotations = `
 import importlib, pathlib
 from mobula import stubs
@@ -89,7 +90,7 @@ for path in pathlib.Path().glob("*/__init__.py"):
                 stubs._check.Parameters(declared.__wrapped__, False).check((), {})
 `
 
-// checkPython has ruff, mypy and pyright look at generated packages, as strictly as they can.
+// checkPython runs ruff, mypy and pyright on generated packages, with strict settings.
 func checkPython(t *testing.T, dir string) {
 	t.Helper()
 	bin := filepath.Dir(tool(t, ".venv/bin/mypy", "make python"))
@@ -101,7 +102,7 @@ func checkPython(t *testing.T, dir string) {
 	accept(t, dir, filepath.Join(bin, "basedpyright"), "--pythonpath="+filepath.Join(bin, "python"), ".")
 }
 
-// checkTypeScript has biome and the compiler look at generated modules, as strictly as they can.
+// checkTypeScript runs biome and tsc on generated modules, with strict settings.
 func checkTypeScript(t *testing.T, dir string) {
 	t.Helper()
 	biome := tool(t, "clients/typescript/node_modules/.bin/biome", "make typescript")
@@ -113,7 +114,7 @@ func checkTypeScript(t *testing.T, dir string) {
 	compile(t, dir, `"noEmit": true`)
 }
 
-// compile has the compiler of TypeScript look at the modules in a directory, which find the client there.
+// compile links the client into a directory, and runs tsc on the modules there.
 func compile(t *testing.T, dir, options string) {
 	t.Helper()
 	tsc := tool(t, "clients/typescript/node_modules/.bin/tsc", "make typescript")
@@ -133,7 +134,8 @@ func compile(t *testing.T, dir, options string) {
 	accept(t, dir, tsc, "-p", ".")
 }
 
-// TestGeneratedPackagesReachTheirProgram builds a program of Go, and runs programs of Python and TypeScript that call it through what was generated.
+// TestGeneratedPackagesReachTheirProgram builds a Go program, and calls it from Python and TypeScript through the
+// generated stubs.
 func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/serving")

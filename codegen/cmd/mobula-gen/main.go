@@ -19,10 +19,11 @@ import (
 	"github.com/mobula-dev/mobula/codegen/schema"
 )
 
-// Exit codes. They are a promise: continuous integration tells stale stubs from a broken source and from a broken machine.
+// The exit codes are stable, so that CI can distinguish stale stubs, errors in the source and failures of the
+// environment.
 const (
-	exitFresh       = 0 // everything was written, or with check, is as it should be
-	exitStale       = 1 // check: something generated is not what it should be
+	exitFresh       = 0 // all files were written, or check found them up to date
+	exitStale       = 1 // check found stale files, or breaking found a breaking change
 	exitSource      = 2 // the source or the command line is wrong
 	exitEnvironment = 3 // a tool, the file system or the network failed
 )
@@ -59,11 +60,11 @@ func main() {
 	os.Exit(code)
 }
 
-// session is where a run takes place.
+// session is the environment of one run of the command.
 type session struct {
 	// dir is the working directory.
 	dir string
-	// out gets what was asked for, err what is wrong.
+	// out receives the requested output, and err receives diagnostics.
 	out, err io.Writer
 	// generate is true if go generate runs the command.
 	generate bool
@@ -85,7 +86,7 @@ type command struct {
 	// schemas are the files with schemas that were named among the packages.
 	schemas []string
 	targets targets
-	// old is the file of the schema with which to compare; empty without the command breaking.
+	// old is the schema file that the breaking command compares with. It is empty for other commands.
 	old string
 }
 
@@ -192,8 +193,8 @@ func run(ctx context.Context, args []string, s session) int {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// exitCode returns the exit code for a report: failures of the environment come first, since what else is wrong may be
-// their consequence.
+// exitCode returns the exit code for a report. Failures of the environment take precedence, because they may have
+// caused the other problems.
 func exitCode(r report, check bool) int {
 	code := exitFresh
 	if check && len(r.Changes) > 0 || breaks(r.Calls) {
@@ -235,7 +236,7 @@ func (s session) report(r report, c command) {
 	}
 }
 
-// print prints to the user. Where that fails there is nobody to tell; the exit code still says how it went.
+// print writes output for the user. A write error cannot be reported, but the exit code still gives the result.
 func (s session) print(w io.Writer, format string, args ...any) {
 	_, _ = fmt.Fprintf(w, format, args...)
 }

@@ -99,8 +99,8 @@ func archives(t *testing.T, pattern string) map[string]*txtar.Archive {
 	return out
 }
 
-// TestGeneratedFilesAreGoldenAndPassVet generates for all golden archives at once, in one module with a directory for each,
-// compares what was written with what the archives have, and then has the go command compile and vet all of it.
+// TestGeneratedFilesAreGoldenAndPassVet generates stubs for all golden archives in one module, and compares them with
+// the golden files. It then compiles and vets the module.
 func TestGeneratedFilesAreGoldenAndPassVet(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/golden")
@@ -167,8 +167,8 @@ func asMap(files []txtar.File) map[string]string {
 	return out
 }
 
-// TestEveryProblemHasAGoldenMessage runs on one module with a directory for each archive of mistakes, and compares the
-// problems in it with the archive's file "problems".
+// TestEveryProblemHasAGoldenMessage runs the generator on a module with one directory for each archive of invalid
+// source. It compares the reported problems with each archive's file "problems".
 func TestEveryProblemHasAGoldenMessage(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/errors")
@@ -184,7 +184,7 @@ func TestEveryProblemHasAGoldenMessage(t *testing.T) {
 	if code != exitSource || out != "" {
 		t.Fatalf("exit %d, want %d\n%s%s", code, exitSource, out, errs)
 	}
-	if written := generatedIn(t, dir); len(written) > 0 && !isGenerated(written[0].Name) {
+	if written := generatedIn(t, dir); len(written) > 0 {
 		t.Errorf("files were written in spite of problems: %v", written)
 	}
 	got := map[string]string{}
@@ -211,9 +211,9 @@ func TestEveryProblemHasAGoldenMessage(t *testing.T) {
 	}
 }
 
-// TestOutputDependsOnNothingButTheSource generates for the same packages twice: all at once, and one by one in another
-// order, from other working directories, with what was generated before in place.
-func TestOutputDependsOnNothingButTheSource(t *testing.T) {
+// TestOutputDependsOnlyOnTheSource generates stubs for the same packages twice. The first run handles all packages at
+// once. The second handles them one by one, in another order, from other working directories and with existing stubs.
+func TestOutputDependsOnlyOnTheSource(t *testing.T) {
 	t.Parallel()
 	first, second := newModule(t, "example.com/golden"), newModule(t, "example.com/golden")
 	for _, name := range []string{"types", "mains", "hostile"} {

@@ -106,7 +106,7 @@ func compare(root string, g generated) (*change, *parse.Problem) {
 	if err != nil && !missing {
 		return nil, fileFailed(path, "the file cannot be read", err)
 	}
-	usersFile := !missing && !ours(g.file, old)
+	usersFile := !missing && !wasGenerated(g.file, old)
 	switch {
 	case missing && g.content == nil, usersFile && g.content == nil, !missing && g.content != nil && bytes.Equal(old, g.content):
 		return nil, nil
@@ -125,8 +125,8 @@ func compare(root string, g generated) (*change, *parse.Problem) {
 	return c, nil
 }
 
-// ours reports whether a file is one that mobula-gen wrote.
-func ours(path string, content []byte) bool {
+// wasGenerated reports whether mobula-gen wrote a file.
+func wasGenerated(path string, content []byte) bool {
 	switch filepath.Ext(path) {
 	case ".json":
 		_, err := schema.Read(content)

@@ -16,9 +16,9 @@ import (
 	"github.com/mobula-dev/mobula/codegen/parse"
 )
 
-// TestRunsArePrintedAndEndAsRecorded plays the commands of each archive in a module of its own, made of the other files,
-// and compares what is printed, and the exit codes, with the archive's file "transcript".
-func TestRunsArePrintedAndEndAsRecorded(t *testing.T) {
+// TestOutputAndExitCodesMatchTheTranscripts runs the commands of each archive in a module that consists of the
+// archive's other files. It compares the output and the exit codes with the archive's file "transcript".
+func TestOutputAndExitCodesMatchTheTranscripts(t *testing.T) {
 	t.Parallel()
 	for name, a := range archives(t, "runs/*.txtar") {
 		t.Run(name, func(t *testing.T) {
@@ -110,7 +110,7 @@ func TestBrokenOutputIsReportedAndNotWritten(t *testing.T) {
 	}
 }
 
-func TestFailureOfTheEnvironmentOutranksMistakes(t *testing.T) {
+func TestEnvironmentFailuresTakePrecedenceOverSourceErrors(t *testing.T) {
 	t.Parallel()
 	r := report{Problems: []parse.Problem{{Code: parse.UnknownOption}, {Code: parse.ListFailed}}, Changes: []change{{}}}
 	if got := exitCode(r, true); got != exitEnvironment {
@@ -139,22 +139,22 @@ func TestWritingReplacesTheFileAndLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestStubsOfAnotherBuildStay(t *testing.T) {
+func TestStubsForOtherBuildTagsAreKept(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	source, stubs := filepath.Join(dir, "f.go"), filepath.Join(dir, parse.StubFile)
 	writeFile(t, stubs, parse.Header+"\n\n//go:build special && !generate\n\npackage p\n")
 	for text, gone := range map[string]int{"//mobula:remote\nfunc F() {}\n": 0, "func F() {}\n": 1} {
 		writeFile(t, source, "//go:build special\n\npackage p\n\n"+text)
-		files, err := generate(&parse.Package{Dir: dir, Name: "p"}) // as it is without the tag
+		files, err := generate(&parse.Package{Dir: dir, Name: "p"}) // Without the build tag, the package has no model.
 		if err != nil || len(files) != gone {
 			t.Errorf("%q: %v, %v; want %d files to remove", text, files, err, gone)
 		}
 	}
 }
 
-// TestStubsReachTheirFunctionsThroughARealNode generates for a module whose own tests call all kinds of stubs, and runs
-// those tests: the node and the workers are processes of the test binary, taken over by what was generated.
+// TestStubsReachTheirFunctionsThroughARealNode generates stubs for a module whose tests call all kinds of stubs, and
+// runs those tests. The generated takeover lets the test binary run as the node and as the workers.
 func TestStubsReachTheirFunctionsThroughARealNode(t *testing.T) {
 	t.Parallel()
 	dir := newModule(t, "example.com/golden")
@@ -175,8 +175,8 @@ func TestStubsReachTheirFunctionsThroughARealNode(t *testing.T) {
 	}
 }
 
-// TestStaleStubsDoNotCompileAndSayWhatToDo changes the source in each way that stubs can become stale, and reads what the
-// compiler says.
+// TestStaleStubsDoNotCompileAndSayWhatToDo changes the source in each way that makes stubs stale, and checks the
+// compiler's errors.
 func TestStaleStubsDoNotCompileAndSayWhatToDo(t *testing.T) {
 	t.Parallel()
 	const source = `package stale
