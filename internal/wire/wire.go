@@ -1,5 +1,5 @@
 // Package wire carries the frames of the session protocol over a stream socket: length-prefixed protobuf messages, coalesced into
-// few writes, with file descriptors beside them on Unix sockets. docs/internals/protocol.md states the format.
+// few writes, with file descriptors beside them on Unix sockets. docs/internals/protocol/README.md states the format.
 //
 // A frame is an 8-byte header (payload length uint32, kind uint16, zero uint16, all little-endian) and its payload.
 package wire

@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// This is a model of reference counting between nodes (docs/internals/protocol.md, section 9). It covers the decisions of remote.go, spillback.go and objects.go, but
-// not bytes, credit or scheduling. This file has the rules. model_check_test.go lists the possible events and the invariants, and explores all states.
-// model_replay_test.go replays the same events on real nodes.
+// This is a model of reference counting between nodes (docs/internals/protocol/nodes.md). It covers the decisions of
+// remote.go, spillback.go and objects.go, but not bytes, credit or scheduling. This file has the rules.
+// model_check_test.go lists the possible events and the invariants, and explores all states. model_replay_test.go
+// replays the same events on real nodes.
 //
 // Node 0 is the driver's node and has a link to every other node. On each node, one client represents all processes. It may use the objects that it holds,
 // the arguments of the node's tasks, and the refs inside their values. A model is one state of the whole system. It has no pointers, so the checker can

@@ -8,7 +8,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Objects live for as long as section 5 of docs/internals/protocol.md says, and not longer.
+// Objects live for as long as docs/internals/protocol/objects.md says, and not longer.
 
 const lost = mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST
 

@@ -53,7 +53,8 @@ const recordRetry, recordRetryMax = 20 * time.Millisecond, 2 * time.Second
 // A node starts as many workers at a time as it has cores, and at least startingMin.
 const startingMin = 4
 
-// limits are the bounds on what clients may send, and on how long the node waits for others. docs/internals/protocol.md lists them.
+// limits are the bounds on what clients may send, and on how long the node waits for others. docs/reference/limits.md
+// lists those that users can reach.
 type limits struct {
 	name, labels, templates, maxCallSite, callSites, args int
 	returns                                               uint32

@@ -14,7 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// Values in shared memory, as sections 4 and 7 of docs/internals/protocol.md have them.
+// Values in shared memory, as docs/internals/protocol/objects.md describes them.
 
 // room asks for a segment and announces it.
 func (p *peer) room(size uint64) *mobulav1.Grant {

@@ -1,4 +1,5 @@
-// Package gateway opens sessions at a node for drivers on other machines. docs/internals/protocol.md describes the protocol, and docs/adr the design.
+// Package gateway opens sessions at a node for drivers on other machines. docs/internals/protocol/remote-drivers.md
+// describes the protocol, and docs/adr the design.
 //
 //	driver ─ Unix socket ─ relay ═ WebSocket ═ gateway ─ Unix socket ─ node
 //

@@ -17,9 +17,10 @@ type ProgramFunc[T any] struct {
 	err     error
 }
 
-// ProgramFunction returns the function "import/path.Function" that mobula-gen has registered in another Go program. The function must have one
-// result, which is read as a T. Arguments and results must be portable, as docs/internals/values.md defines it. To call this program's own functions, use
-// their stubs. A remote driver does not send the other program: give the absolute path that it has on the driver's node.
+// ProgramFunction returns the function "import/path.Function" that mobula-gen has registered in another Go program. The
+// function must have one result, which is read as a T. Arguments and results must be portable, as
+// docs/internals/values-types.md defines it. To call this program's own functions, use their stubs. A remote driver
+// does not send the other program: give the absolute path that it has on the driver's node.
 func ProgramFunction[T any](program, name string, options ...Option) ProgramFunc[T] {
 	path, err := filepath.Abs(program)
 	if program == "" || name == "" {

@@ -27,10 +27,11 @@ type PythonFunc[T any] struct {
 //
 //	m, err := mean.Remote(ctx, []float64{1, 2, 6}).Get(ctx)
 //
-// The node starts Python workers for it, with the interpreter in the environment variable MOBULA_PYTHON, or else python3. That interpreter must be
-// able to import mobula. It imports the module from the driver's working directory or from its own path. The function may be a plain function or one
-// that @mobula.remote decorates. Arguments and results must be portable, as docs/internals/values.md defines it. Any other result fails the call with an error
-// of kind BadValue.
+// The node starts Python workers for it, with the interpreter in the environment variable MOBULA_PYTHON, or else
+// python3. That interpreter must be able to import mobula. It imports the module from the driver's working directory or
+// from its own path. The function may be a plain function or one that @mobula.remote decorates. Arguments and results
+// must be portable, as docs/internals/values-types.md defines it. Any other result fails the call with an error of kind
+// BadValue.
 func PythonFunction[T any](module, name string, options ...Option) PythonFunc[T] {
 	f, err := pythonFunc(mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, module, name, "")
 	return PythonFunc[T]{f: f, options: options, err: err}

@@ -1,4 +1,4 @@
-// Lets a driver's current session use the refs and actors of its earlier sessions. docs/internals/protocol.md describes the node's side.
+// Lets a driver's current session use the refs and actors of its earlier sessions. docs/internals/protocol/recovery.md describes the node's side.
 
 import type { Entry } from "./entry.js";
 import type { Session } from "./session.js";

@@ -17,7 +17,10 @@ export interface QueuedFrame {
   readonly done?: () => void;
 }
 
-/** Queues submissions until the node gives credit for them, together with the frames that must not overtake them. See docs/internals/protocol.md, section 4. */
+/**
+ * Queues submissions until the node gives credit for them, together with the frames that must not overtake them. See
+ * docs/internals/protocol/submitting.md.
+ */
 export class CreditQueue {
   readonly #frames: Frames;
   readonly #credit: { bytes: number; count: number }; // running totals

@@ -9,7 +9,7 @@ const HEADER = 8;
 const OUT_BYTES = 128 << 10; // that are collected before they leave
 const FEW_BYTES = 4 << 10; // that are copied once more, so that the buffer can be used again
 
-/** The two directions of a session's connection: docs/internals/protocol.md, section 1. */
+/** The two directions of a session's connection: docs/internals/protocol/README.md. */
 export class Frames {
   readonly #socket: Socket;
   #out = Buffer.allocUnsafeSlow(OUT_BYTES);

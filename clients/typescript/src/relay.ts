@@ -1,4 +1,5 @@
-// A remote driver reaches its cluster through `mobula relay`, a child process whose directory looks like that of a node. See docs/internals/protocol.md.
+// A remote driver reaches its cluster through `mobula relay`, a child process whose directory looks like that of a
+// node. See docs/internals/protocol/remote-drivers.md.
 
 import { spawn } from "node:child_process";
 import type { Socket } from "node:net";

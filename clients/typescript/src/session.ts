@@ -83,7 +83,7 @@ export interface SessionListener {
   readonly ended?: () => void;
 }
 
-/** An open session. It implements the client's side of docs/internals/protocol.md. */
+/** An open session. It implements the client's side of docs/internals/protocol. */
 export class Session {
   readonly welcome: Welcome;
   /** The directory in which the job's workers start. */

@@ -8,8 +8,9 @@ import type { Layout } from "./values/stored.js";
 const CALL_BYTES = 1 << 30; // the most that one system call reads or writes
 
 /**
- * The shared memory segments, or files, that store large values; see docs/internals/protocol.md, section 7. Node.js can neither receive the descriptors that the node
- * sends with its frames nor map memory. But a process of the same user can reopen the node's descriptors through /proc, and read and write them as files.
+ * The shared memory segments, or files, that store large values; see docs/internals/protocol/objects.md. Node.js can
+ * neither receive the descriptors that the node sends with its frames nor map memory. But a process of the same user
+ * can reopen the node's descriptors through /proc, and read and write them as files.
  */
 export class SharedMemory {
   readonly #pid: number;

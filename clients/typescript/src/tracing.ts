@@ -3,8 +3,9 @@ import type { Span } from "@opentelemetry/api";
 import { decodeBaggage, encodeBaggage } from "./baggage.js";
 import { createProvider, wantsExport } from "./exporter.js";
 
-// Spans of OpenTelemetry: "submit f" in whoever calls, "run f" in the worker, joined with the node's by W3C trace context; docs/clusters/tracing.md has the rules. The
-// spans go to the program's provider, or else to one that the OTEL_* variables describe. Without either, the trace of a caller is only passed on.
+// Records the OpenTelemetry spans "submit f" in the caller and "run f" in the worker. W3C trace context joins them with
+// the node's spans. docs/clusters/tracing.md has the rules. The spans go to the program's provider, or else to one that
+// the OTEL_* variables describe. Without either, the trace of a caller is only passed on.
 
 const SCOPE = "github.com/mobula-dev/mobula";
 const TEXT_CHARACTERS = 1024; // of the message of an error

@@ -2,7 +2,7 @@
 //
 // To the driver, the relay looks like a node: it has a directory with a socket and a token. It passes the driver's session on, uploads the
 // snapshots that the driver takes in that directory, carries large values, and reconnects. So the clients of all three languages need no
-// code for HTTP, TLS or tokens. docs/internals/protocol.md describes both sides.
+// code for HTTP, TLS or tokens. docs/internals/protocol/remote-drivers.md describes both sides.
 package relay
 
 import (

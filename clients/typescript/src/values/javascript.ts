@@ -1,5 +1,5 @@
 // The JavaScript form of a value keeps what the portable form loses, such as the order of keys, bigints and shared references. It travels in a buffer that
-// the metadata does not mention, so other languages ignore it. See docs/internals/values.md, "TypeScript".
+// the metadata does not mention, so other languages ignore it. See docs/internals/values.md, "The JavaScript form".
 
 /** The last buffer of a value whose buffer before it is the JavaScript form. No writer puts so few bytes into a buffer that its metadata mentions. */
 export const MARKER: Uint8Array = Buffer.from("MOBULAJS");

@@ -1,6 +1,6 @@
 import type { Session } from "../session.js";
 
-/** The node's consent to start queued tasks that must not run twice. See docs/internals/protocol.md, section 6. */
+/** The node's consent to start queued tasks that must not run twice. See docs/internals/protocol/workers.md. */
 export class Permit {
   readonly #session: Session;
   #expiry = 0; // on the clock of performance.now

@@ -12,7 +12,7 @@ const ITEM_BYTES = 512; // the credit that an item costs in addition to its leng
 const READER_LEFT = 3 * 2 ** 62; // the read count that asks the producer to finish at its next item
 const SHARE_MS = 5; // how long a generator that never waits may block the event loop
 
-/** Limits how much the tasks of this process yield, by the node's credit and by the reader's progress. See docs/internals/protocol.md, section 6. */
+/** Limits how much the tasks of this process yield, by the node's credit and by the reader's progress. See docs/internals/protocol/workers.md. */
 export class StreamCredit {
   readonly #session: Session;
   #credit: number;

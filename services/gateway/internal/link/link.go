@@ -1,4 +1,5 @@
-// Package link carries frames between a relay and a gateway, over one WebSocket after another. docs/internals/protocol.md has the format.
+// Package link carries frames between a relay and a gateway, over one WebSocket after another.
+// docs/internals/protocol/remote-drivers.md has the format.
 //
 // A binary message is a chunk of the stream that package resume numbers, and holds whole frames. A text message is an acknowledgement.
 // Acknowledgements also serve as pings, because WebSocket's own pings would wait behind a large value on a slow network.

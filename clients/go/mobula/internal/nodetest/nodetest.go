@@ -24,7 +24,7 @@ type Node struct {
 	conn *wire.Conn
 }
 
-// Window is the credit of a session unless its test says otherwise, as docs/internals/protocol.md has it.
+// Window is the credit of a session unless its test says otherwise, as docs/internals/protocol/submitting.md has it.
 const (
 	WindowBytes = 8 << 20
 	WindowCount = 131_072

@@ -1,5 +1,5 @@
 // Package relay starts the process that connects a remote driver to its cluster. That process is "mobula relay", so a user's program links no
-// code for HTTP or WebSockets. To the driver, the relay's directory looks like that of a node; see docs/internals/protocol.md.
+// code for HTTP or WebSockets. To the driver, the relay's directory looks like that of a node; see docs/internals/protocol/remote-drivers.md.
 package relay
 
 import (

@@ -16,7 +16,7 @@ import (
 // errOtherDriver is the error of an object that comes from another call of Init.
 var errOtherDriver = errors.New("the ref or the actor handle belongs to another session")
 
-// adoptions lets a session use the objects of its driver's earlier sessions. docs/internals/protocol.md describes the node's side.
+// adoptions lets a session use the objects of its driver's earlier sessions. docs/internals/protocol/recovery.md describes the node's side.
 type adoptions struct {
 	mu      sync.Mutex                         // guards the fields below; it may be taken while Session.mu is held
 	aliases map[id.Object]id.Object            // the actors that GetIfExists has found for this session's handles

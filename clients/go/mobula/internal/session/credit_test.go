@@ -15,7 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// account is a node's side of the credit, as docs/internals/protocol.md states it: whole payloads count, and as much again is granted when half is used.
+// account is a node's side of the credit, as docs/internals/protocol/submitting.md states it: whole payloads count, and
+// as much again is granted when half is used.
 type account struct {
 	window, frames           uint64
 	bytes, count             uint64 // received

@@ -1,4 +1,5 @@
-// Package taskfile reads and writes the file of a failed task. docs/internals/values.md specifies the format, which the Python and TypeScript clients share.
+// Package taskfile reads and writes the file of a failed task. docs/internals/values.md specifies the format, which the
+// Python and TypeScript clients share.
 package taskfile
 
 import (

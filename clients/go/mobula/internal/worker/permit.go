@@ -9,7 +9,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// permit is the node's consent to start queued calls that must not run twice. See docs/internals/protocol.md, section 6.
+// permit is the node's consent to start queued calls that must not run twice. See docs/internals/protocol/workers.md.
 type permit struct {
 	expiry atomic.Pointer[time.Time] // nil before the first permit
 }

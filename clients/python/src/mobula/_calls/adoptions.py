@@ -1,4 +1,7 @@
-"""Makes the handles and refs of a driver's earlier sessions usable in its current session. docs/internals/protocol.md describes the query."""
+"""Makes the handles and refs of a driver's earlier sessions usable in its current session.
+
+docs/internals/protocol/recovery.md describes the query.
+"""
 
 from __future__ import annotations
 

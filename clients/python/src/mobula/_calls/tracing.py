@@ -1,8 +1,8 @@
 """OpenTelemetry spans: ``submit f`` in the caller and ``run f`` in the worker. W3C trace context joins them with the node's spans.
 
-Tracing is on if the program sets a TracerProvider before ``init`` or in its ``_tracing_startup_hook``, or if the ``OTEL_*`` variables name a
-collector. docs/clusters/tracing.md has the rules, which every process of a program follows. Tracing needs the extra otel. While it is off, a call only
-checks ``process.tracer``, and OpenTelemetry is not imported.
+Tracing is on if the program sets a TracerProvider before ``init`` or in its ``_tracing_startup_hook``, or if the
+``OTEL_*`` variables name a collector. docs/clusters/tracing.md has the rules, which every process of a program follows.
+Tracing needs the extra otel. While it is off, a call only checks ``process.tracer``, and OpenTelemetry is not imported.
 
 In a worker, the tracer is also the program's global tracer, so spans that user code starts are exported as children of the run span.
 """

@@ -1,4 +1,4 @@
-"""The node's consent to start queued tasks that must not run twice. See docs/internals/protocol.md, section 6."""
+"""The node's consent to start queued tasks that must not run twice. See docs/internals/protocol/workers.md."""
 
 from __future__ import annotations
 

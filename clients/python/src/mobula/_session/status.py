@@ -1,4 +1,4 @@
-"""Publishes the status of a library's work for the dashboard. docs/internals/protocol.md describes the documents."""
+"""Publishes the status of a library's work for the dashboard. docs/internals/protocol/workers.md describes the documents."""
 
 from __future__ import annotations
 

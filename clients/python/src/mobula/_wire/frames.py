@@ -1,4 +1,4 @@
-"""Frames of the session protocol: docs/internals/protocol.md section 1.
+"""Frames of the session protocol: docs/internals/protocol/README.md.
 
 A frame is a header of 8 bytes (length of the payload, kind, zero; little-endian) and a payload.
 """

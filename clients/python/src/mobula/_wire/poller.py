@@ -2,7 +2,7 @@
 
 Polling helps only if input comes soon and no other thread needs the core. The reader offers its core to other threads between two checks. So in both
 bad cases, a poll lasts for its whole limit or longer. Such a poll has failed, and its duration is taken from a budget, to which each successful poll
-adds. When the budget is used up, polling pauses for a multiple of the lost time. ADR 24 has the measurements.
+adds. When the budget is used up, polling pauses for a multiple of the lost time. ADR 24 has the reasons.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ interface Trial {
   error?: string;
 }
 
-/** docs/internals/protocol.md describes these documents. Any program can publish one, so no field is certain. */
+/** docs/internals/protocol/workers.md describes these documents. Any program can publish one, so no field is certain. */
 interface Document {
   name?: string;
   state?: string;

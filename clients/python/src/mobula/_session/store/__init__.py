@@ -1,8 +1,8 @@
 """The client of the object store: the shared memory that a process writes and reads.
 
-Large values are stored in memfd segments. One process writes each segment, and all other processes map it read-only (docs/internals/protocol.md section 7,
-docs/internals/values.md "Stored layout"). Reading copies nothing: it returns read-only memoryviews of the mapping, and objects such as numpy arrays are built
-on them.
+Large values are stored in memfd segments. One process writes each segment, and all other processes map it read-only
+(docs/internals/protocol/objects.md, docs/internals/values.md "Stored layout"). Reading copies nothing: it returns
+read-only memoryviews of the mapping, and objects such as numpy arrays are built on them.
 
 # How long memory stays valid
 
