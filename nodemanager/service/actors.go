@@ -29,7 +29,6 @@ type actorTable struct {
 	loop      *eventLoop
 	recorder  *recorder.Recorder
 	jobs      *jobTable
-	answers   *answerPacer
 	objects   *objectTable
 	templates *templateTable
 	tasks     *taskTable

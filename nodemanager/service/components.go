@@ -164,7 +164,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.actors = &actorTable{
 		shared:    n.shared,
 		loop:      n.loop,
-		answers:   n.answers,
 		recorder:  n.recorder,
 		jobs:      n.jobs,
 		objects:   n.objects,

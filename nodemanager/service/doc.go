@@ -10,7 +10,7 @@
 // holds a *Node.
 //
 // The records task, actor, job, template, worker, session and link point at each other, and are shared by the
-// components. Each of their fields is written by only one type.
+// components. Only one type assigns each of their fields, and the other components call its methods.
 //
 // tests/importrules checks these rules, and docs/internals/node-manager.md lists the components.
 //

@@ -103,9 +103,11 @@ func (w *world) awaitFence() {
 
 func TestAFenceIsWrittenAlthoughProgramsHaveFilledTheKeys(t *testing.T) {
 	t.Parallel()
-	here, d := cutWithFullKeys(t, func(own string) string { return own })
-	here.awaitFence()
-	d.silence()
+	for _, suffix := range []string{"", "+source.89abcdef"} { // Docker and pip name the same release differently.
+		here, d := cutWithFullKeys(t, func(own string) string { return own + suffix })
+		here.awaitFence()
+		d.silence()
+	}
 }
 
 func TestAFenceThatHasNoRoomDuringAnUpgradeWarnsAndWaits(t *testing.T) {
