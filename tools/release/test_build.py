@@ -68,8 +68,10 @@ def test_different_sources_have_different_versions(tmp_path: Path) -> None:
     commit(tmp_path)
     assert build_version(root) == without_git[-1], "a repository around the sources is not theirs"
     assert f"v{release}+{commit(root)}" == build_version(root)
-    versions = {*without_git, after_a_change(), after_a_change()}
-    assert len(versions) == 4 and all(version.startswith(f"v{release}+source.") for version in versions)
+    (root / "internal/embedded.html").touch()
+    versions = {*without_git, build_version(root), after_a_change(), after_a_change()}
+    assert run("tools/version.sh", cwd=root, env={"CDPATH": "."}).strip() in versions
+    assert len(versions) == 5 and all(version.startswith(f"v{release}+source.") for version in versions)
 
 
 def test_a_module_without_a_licence_is_refused(tmp_path: Path) -> None:
