@@ -65,7 +65,7 @@ export class Types {
     if (type.flags & f.NumberLike) return number("FLOAT", 64);
     if (type.flags & f.BigIntLike) return { kind: "KIND_INT" };
     if (type.flags & (f.Null | f.Undefined | f.Void)) return { kind: "KIND_NIL" };
-    if (type.flags & f.ESSymbolLike) throw new Refusal("symbols have no form in other languages", "use text");
+    if (type.flags & f.ESSymbolLike) throw new Refusal("symbols cannot be sent to other languages", "use text");
     if (type.isTypeParameter()) throw new Refusal("callers in other languages cannot choose its type", "write the type");
     return this.#object(type, name);
   }
@@ -131,7 +131,9 @@ export class Types {
     if (called === "Actor") return { kind: "KIND_HANDLE" };
     const own = classes[symbol?.name ?? ""];
     if (own) return own;
-    if (symbol && (symbol.name === "Set" || symbol.name === "ReadonlySet")) throw new Refusal("sets have no form in other languages", "use an array");
+    if (symbol && (symbol.name === "Set" || symbol.name === "ReadonlySet")) {
+      throw new Refusal("sets cannot be sent to other languages", "use an array");
+    }
     if (symbol?.name === "Promise") throw new Refusal("a promise does not cross processes", "await it, or use a Ref");
     if (symbol && streams.has(symbol.name)) throw new Refusal("a stream is the result of a function, and cannot be part of a value", "use an array");
     const { Call, Construct } = this.#flags.SignatureKind;

@@ -42,12 +42,12 @@ _PLAIN: dict[Any, Json] = {
 }
 
 _REFUSED: dict[Any, tuple[str, str]] = {
-    set: ("sets have no form in other languages", "use a list"),
-    frozenset: ("sets have no form in other languages", "use a list"),
-    abc.Set: ("sets have no form in other languages", "use a list"),
-    datetime.date: ("a date has no form in other languages", "use a datetime with a time zone, or text"),
-    datetime.time: ("a time of day has no form in other languages", "use a timedelta, or text"),
-    decimal.Decimal: ("a Decimal has no form in other languages", "use text, or whole numbers of the smallest unit"),
+    set: ("sets cannot be sent to other languages", "use a list"),
+    frozenset: ("sets cannot be sent to other languages", "use a list"),
+    abc.Set: ("sets cannot be sent to other languages", "use a list"),
+    datetime.date: ("a date cannot be sent to other languages", "use a datetime with a time zone, or text"),
+    datetime.time: ("a time of day cannot be sent to other languages", "use a timedelta, or text"),
+    decimal.Decimal: ("a Decimal cannot be sent to other languages", "use text, or whole numbers of the smallest unit"),
     abc.Callable: ("functions do not cross processes", "send the function's name instead"),
     type: ("classes do not cross processes", "send the class's name instead"),
 }
@@ -113,7 +113,7 @@ class Types:
         if origin in STREAMS:
             raise Refusal("a stream is the result of a function, and cannot be part of a value", "use a list")
         self._refuse(origin)
-        raise Refusal(f"{_text(hint)} has no form in other languages", "use built-in types, a dataclass or a TypedDict")
+        raise Refusal(f"{_text(hint)} cannot be sent to other languages", "use built-in types, a dataclass or a TypedDict")
 
     def _inside(self, hint: Any, name: str, step: str) -> Json:
         try:
@@ -197,7 +197,7 @@ class Types:
             full = hints_of(cls, extras=True)  # what __optional_keys__ does not see where annotations are texts
             optional = {k for k, v in full.items() if typing.get_origin(v) is typing.NotRequired or (k in cls.__optional_keys__ and not _required(v))}
             return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, list(full), optional)}
-        raise Refusal(f"a {cls.__name__} has no form in other languages", "make it a dataclass, or use built-in types")
+        raise Refusal(f"a {cls.__name__} cannot be sent to other languages", "make it a dataclass, or use built-in types")
 
     def _fields(self, cls: Any, names: list[str], optional: set[str]) -> list[Json]:
         hints, out = hints_of(cls), []
@@ -262,7 +262,7 @@ def _enum(cls: Any) -> Json:
     values = {name: member.value for name, member in cls.__members__.items() if member.name == name}
     if any(issubclass(cls, t) and all(type(v) is t for v in values.values()) for t in (str, int)):
         return _values(values)
-    raise Refusal("only enums whose members are strings or integers have a form in other languages", "derive it from enum.StrEnum or enum.IntEnum")
+    raise Refusal("only enums whose members are strings or integers can be sent to other languages", "derive it from enum.StrEnum or enum.IntEnum")
 
 
 def _values(values: dict[str, Any]) -> Json:
@@ -283,7 +283,7 @@ def _scalar(cls: Any) -> Json:
         dtype = numpy.dtype(object)
     kind = _NUMBERS.get(dtype.kind)
     if kind is None or dtype.itemsize > (16 if dtype.kind == "c" else 8) or inspect.isabstract(cls) or cls.__name__ in ("number", "generic"):
-        raise Refusal(f"numpy.{cls.__name__} has no form in other languages", "use numbers of a known width")
+        raise Refusal(f"numpy.{cls.__name__} cannot be sent to other languages", "use numbers of a known width")
     return {"kind": kind} if kind == "KIND_BOOL" else {"kind": kind, "bits": dtype.itemsize * 8}
 
 
