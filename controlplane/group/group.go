@@ -56,9 +56,9 @@ type Group struct {
 	inbox     chan raft.RPC
 	extending chan struct{} // Holds a token while entries or a snapshot from the leader are processed.
 
-	writes       *gatherer[*mobulav1.Batch, *mobulav1.BatchResult] // Writes that are forwarded to the leader.
-	reads        *gatherer[struct{}, struct{}]
-	confirms     *gatherer[struct{}, position]
+	writes       *batcher[*mobulav1.Batch, *mobulav1.BatchResult] // Writes that are forwarded to the leader.
+	reads        *batcher[struct{}, struct{}]
+	confirms     *batcher[struct{}, position]
 	appended     shardcore.Signal // Fires when a leader's entries have been stored.
 	caughtUp     atomic.Bool      // Every committed entry is applied here, or was proposed here.
 	resignedTerm atomic.Uint64    // The last term in which this server resigned because its disk hung.
@@ -113,7 +113,7 @@ func Open(ctx context.Context, cfg Config) (*Group, error) {
 		return false
 	}))
 	g.noteLeader()
-	g.writes, g.reads, g.confirms = gather(g, g.forward), gather(g, shared(g.catchUp)), gather(g, shared(g.confirm))
+	g.writes, g.reads, g.confirms = startBatcher(g, g.forward), startBatcher(g, shared(g.catchUp)), startBatcher(g, shared(g.confirm))
 	close(g.opened)
 	return g, nil
 }

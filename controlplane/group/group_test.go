@@ -156,7 +156,7 @@ func TestMalformedMessagesAreRefused(t *testing.T) {
 
 func TestWaitingRoundsAreBounded(t *testing.T) {
 	t.Parallel()
-	q := &gatherer[int, int]{ready: make(chan *round[int, int], maxRounds)} // Nobody runs them.
+	q := &batcher[int, int]{ready: make(chan *round[int, int], maxRounds)} // Nobody runs them.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for i := range maxRounds + 1 {

@@ -24,13 +24,13 @@ type report struct {
 	unreached []string  // The servers that do not answer it.
 }
 
-// healthBook holds the reports by server.
-type healthBook struct {
+// healthTable holds the reports by server.
+type healthTable struct {
 	mu      sync.Mutex
 	reports map[string]report // guarded by mu
 }
 
-func (h *healthBook) of(server string) report {
+func (h *healthTable) of(server string) report {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.reports[server]
@@ -38,7 +38,7 @@ func (h *healthBook) of(server string) report {
 
 // fit reports whether a server is suitable as a leader. Raft needs only that the leader reaches the followers, but they must also reach the
 // leader to forward calls.
-func (h *healthBook) fit(server string) bool {
+func (h *healthTable) fit(server string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, r := range h.reports {
@@ -49,7 +49,7 @@ func (h *healthBook) fit(server string) bool {
 	return h.reports[server].trouble == ""
 }
 
-func (h *healthBook) unreached() (servers []string) {
+func (h *healthTable) unreached() (servers []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for server, r := range h.reports {
@@ -61,7 +61,7 @@ func (h *healthBook) unreached() (servers []string) {
 }
 
 // note records a server's health, which is nil if it did not answer, and returns the previous report.
-func (h *healthBook) note(server string, health *peerv1.Health) report {
+func (h *healthTable) note(server string, health *peerv1.Health) report {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.reports == nil {
@@ -76,7 +76,7 @@ func (h *healthBook) note(server string, health *peerv1.Health) report {
 	return old
 }
 
-func (h *healthBook) keepOnly(servers map[string]peer.Known) {
+func (h *healthTable) keepOnly(servers map[string]peer.Known) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.reports, func(server string, _ report) bool {

@@ -67,7 +67,7 @@ type Server struct {
 	router  *router.Router
 	members *members.Members
 	handler *service.Handler
-	health  healthBook
+	health  healthTable
 	wake    shardcore.Signal // Wakes the two goroutines.
 	backing atomic.Bool      // Whether a backup is being written.
 

@@ -171,7 +171,7 @@ type httpCall struct {
 	key      string
 	parts    chan part     // ends with a part that is the last or has an error
 	finished chan struct{} // closed when nobody reads parts any more
-	gathered bool          // the replica's gatherer counts the call
+	batched  bool          // the replica's batcher counts the call
 	discards bool          // finished is closed; only the handler's goroutine uses this field
 }
 
@@ -185,7 +185,7 @@ func (x *exchange) start(to *replica) *httpCall {
 			go c.read(to.http.Stream(detached, x.head, x.body))
 		}
 	}
-	if c.gathered = len(x.body) <= gatherBodyMax; c.gathered {
+	if c.batched = len(x.body) <= batchBodyMax; c.batched {
 		to.calls.add(submit)
 	} else {
 		submit()
@@ -226,7 +226,7 @@ func (c *httpCall) finish() {
 	if !c.discards {
 		c.discards = true
 		close(c.finished)
-		if c.gathered {
+		if c.batched {
 			c.to.calls.done()
 		}
 	}

@@ -11,7 +11,7 @@ import (
 type replica struct {
 	actor   mobula.Handle
 	http    mobula.PythonFunc[[]byte]
-	calls   gatherer
+	calls   batcher
 	managed *managed // nil for an assigned replica, which the controller watches and stops by itself
 }
 

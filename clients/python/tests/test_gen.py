@@ -57,7 +57,7 @@ def test_all_that_cannot_cross_is_refused_at_once() -> None:
     assert all(p.line > 1 for p in e.value.problems)
 
 
-def test_a_file_that_cannot_be_written_is_told(tmp_path: Path) -> None:
+def test_an_unwritable_file_is_reported(tmp_path: Path) -> None:
     done = run("model", "-o", str(tmp_path / "missing" / "model.json"))
     assert done.returncode == 3
     assert "cannot be written" in done.stderr

@@ -110,8 +110,8 @@ class ActorUnavailableError(RayActorError):
         self.args = (error_message, actor_id)
 
 
-class _Worded(RayError):
-    """An error whose text is fixed; an argument is added to it."""
+class _FixedMessageError(RayError):
+    """An error with a fixed message. If it is given an argument, that is appended to the message."""
 
     _words = ""
 
@@ -120,19 +120,19 @@ class _Worded(RayError):
         return f"{self._words}\n{given}" if given else self._words
 
 
-class WorkerCrashedError(_Worded):
+class WorkerCrashedError(_FixedMessageError):
     """The worker died while it ran the task."""
 
     _words = "The worker died unexpectedly while executing this task."
 
 
-class LocalRayletDiedError(_Worded):
+class LocalRayletDiedError(_FixedMessageError):
     """The node manager on the task's machine died."""
 
     _words = "The node manager of the task's machine died."
 
 
-class WorkerStartError(_Worded):
+class WorkerStartError(_FixedMessageError):
     """A worker process could not be started, or did not connect to its node."""
 
     _words = "The worker could not be started."
@@ -180,13 +180,13 @@ class ActorUnschedulableError(RayError):
         return f"The actor is not schedulable: {self.error_message}"
 
 
-class TaskPlacementGroupRemoved(_Worded):
+class TaskPlacementGroupRemoved(_FixedMessageError):
     """The placement group in which the task was to run was removed."""
 
     _words = "The placement group corresponding to this task has been removed."
 
 
-class ActorPlacementGroupRemoved(_Worded):
+class ActorPlacementGroupRemoved(_FixedMessageError):
     """The placement group in which the actor was to run was removed."""
 
     _words = "The placement group corresponding to this Actor has been removed."
@@ -269,13 +269,13 @@ class ObjectReconstructionFailedLineageEvictedError(ObjectReconstructionFailedEr
     """The object was lost, and its lineage has been evicted."""
 
 
-class ObjectStoreFullError(_Worded):
+class ObjectStoreFullError(_FixedMessageError):
     """The object store cannot hold the object."""
 
     _words = "The object store is full of objects that are in use."
 
 
-class OutOfDiskError(_Worded):
+class OutOfDiskError(_FixedMessageError):
     """The object store is full, and so is the disk to which it spills."""
 
     _words = "The object store is full, and the disk to which it spills is full too."

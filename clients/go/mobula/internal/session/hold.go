@@ -12,7 +12,7 @@ import (
 const (
 	// releaseBatch is how many releases are sent at once at the latest.
 	releaseBatch = 1024
-	// releaseDelay is how long a release may wait for company.
+	// releaseDelay is how long a release may wait to be batched.
 	releaseDelay = 5 * time.Millisecond
 )
 

@@ -1,6 +1,6 @@
 """Algorithms, environments and models by name.
 
-What the driver registers is also given to an actor of the job, where trials and tasks look for what they do not have themselves.
+The driver also stores its registrations in an actor of the job. Trials and tasks ask that actor for unknown names.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ def register_model(model_name: str, model_class: type) -> None:
     registry.add("model", model_name, model_class)
 
 
-class _Shelf:
-    """The actor. Entries stay pickled, so that it imports nothing."""
+class _RegistryActor:
+    """Stores the registrations of a job. Entries stay pickled, so that the actor imports nothing."""
 
     def __init__(self) -> None:
         self._entries: dict[_Key, bytes] = {}
@@ -60,13 +60,16 @@ class _Shelf:
         return self._entries.get(key)
 
 
+_Shelf = _RegistryActor  # Earlier versions pickled the class under this name.
+
+
 class _Registry:
-    """What this process has registered."""
+    """The registrations of this process."""
 
     def __init__(self) -> None:
         self._makers: dict[_Key, Callable[..., Any]] = {}
         self._pickled: dict[_Key, bytes] = {}
-        self._shelf: Any = None  # the handle keeps the actor alive
+        self._actor: Any = None  # the handle keeps the actor alive
         process.on_open.append(lambda: self._share(self._pickled))
 
     def add(self, kind: _Kind, name: str, maker: Callable[..., Any]) -> None:
@@ -81,10 +84,10 @@ class _Registry:
         if (kind, name) in self._makers or not mobula.is_initialized():
             return self._makers.get((kind, name))
         try:
-            shelf = mobula.get_actor(mobula.get_runtime_context().get_job_id(), namespace=__name__)
+            actor = mobula.get_actor(mobula.get_runtime_context().get_job_id(), namespace=__name__)
         except ValueError:  # the job has registered nothing
             return None
-        pickled = mobula.get(shelf.get.remote((kind, name)))
+        pickled = mobula.get(actor.get.remote((kind, name)))
         return None if pickled is None else pickle.loads(pickled)
 
     def _share(self, entries: dict[_Key, bytes]) -> None:
@@ -95,11 +98,11 @@ class _Registry:
 
         context = mobula.get_runtime_context()
         there = NodeAffinitySchedulingStrategy(node_for_helpers(), soft=False)
-        shelves = mobula.remote(_Shelf).options(
+        actor_class = mobula.remote(_RegistryActor).options(
             name=context.get_job_id(), namespace=__name__, get_if_exists=True, num_cpus=0, scheduling_strategy=there
         )
-        self._shelf = shelves.remote()
-        mobula.get(self._shelf.put.remote(entries))
+        self._actor = actor_class.remote()
+        mobula.get(self._actor.put.remote(entries))
 
 
 registry = _Registry()

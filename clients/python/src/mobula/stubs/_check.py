@@ -61,7 +61,7 @@ def _alternatives(hint: Any) -> list[Any]:
     return [float, int] if origin is float else [type(None) if hint is None else hint]
 
 
-class _Misfit(typing.NamedTuple):
+class _Mismatch(typing.NamedTuple):
     path: str
     wanted: str
     given: str
@@ -86,14 +86,14 @@ class _Declared:
         meant = [one for one in self._hints if typing.get_origin(one) in origins]
         return _Declared(typing.get_args(meant[0])[-1]) if len(meant) == 1 and typing.get_origin(meant[0]) is not tuple else None
 
-    def misfit(self, value: Any) -> _Misfit | None:
+    def mismatch(self, value: Any) -> _Mismatch | None:
         """Returns the first part of a value that is of another kind than was declared."""
         cls: type = type(value)
         if cls in self._fitting or not self._kinds or None in self._kinds:
             return None
         kind = _kind(cls)
         if kind is not None and kind not in self._kinds:
-            return _Misfit("", " or ".join(map(str, dict.fromkeys(self._kinds))), kind)
+            return _Mismatch("", " or ".join(map(str, dict.fromkeys(self._kinds))), kind)
         if not has_parts(value):
             self._fitting.add(cls)
         elif isinstance(value, (list, tuple)):
@@ -102,14 +102,14 @@ class _Declared:
             return self._values._among(value, value.values()) if self._values else None
         elif cls in self._hints:
             for name, field in _declared(cls).items():
-                if found := field.misfit(getattr(value, name)):
+                if found := field.mismatch(getattr(value, name)):
                     return found._replace(path=f".{name}{found.path}")
         return None
 
-    def _among(self, keys: Iterable[object], values: Collection[object]) -> _Misfit | None:
+    def _among(self, keys: Iterable[object], values: Collection[object]) -> _Mismatch | None:
         if not self._fitting.issuperset(map(type, values)):
             for key, value in zip(keys, values, strict=True):
-                if found := self.misfit(value):
+                if found := self.mismatch(value):
                     return found._replace(path=f"[{key!r}]{found.path}")
         return None
 
@@ -146,7 +146,7 @@ class Parameters:
         declared = _declared(self._function)
         for name, value in (*zip(itertools.chain(self._names, itertools.repeat(self._rest)), args, strict=False), *kwargs.items()):
             try:
-                found = declared[name].misfit(value) if name in declared else None
+                found = declared[name].mismatch(value) if name in declared else None
             except RecursionError:  # packing it tells whether it holds itself
                 continue
             if found:

@@ -7,5 +7,5 @@ from mobula.rl._registry import registry
 
 @pytest.fixture(autouse=True)
 def _own_registry(monkeypatch):
-    for name, empty in (("_makers", {}), ("_pickled", {}), ("_shelf", None)):
+    for name, empty in (("_makers", {}), ("_pickled", {}), ("_actor", None)):
         monkeypatch.setattr(registry, name, empty)

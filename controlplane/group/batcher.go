@@ -17,9 +17,9 @@ const (
 	readWeight = 64
 )
 
-// gatherer batches callers into shared round trips. One round runs while the next collects callers. A round always starts after all its
+// batcher batches callers into shared round trips. One round runs while the next collects callers. A round always starts after all its
 // callers have joined it.
-type gatherer[In, Out any] struct {
+type batcher[In, Out any] struct {
 	ready chan *round[In, Out]
 
 	mu   sync.Mutex
@@ -34,9 +34,9 @@ type round[In, Out any] struct {
 	err    error
 }
 
-// gather runs rounds until the group closes.
-func gather[In, Out any](g *Group, run func([]In) ([]Out, error)) *gatherer[In, Out] {
-	q := &gatherer[In, Out]{ready: make(chan *round[In, Out], maxRounds)}
+// startBatcher runs rounds until the group closes.
+func startBatcher[In, Out any](g *Group, run func([]In) ([]Out, error)) *batcher[In, Out] {
+	q := &batcher[In, Out]{ready: make(chan *round[In, Out], maxRounds)}
 	g.wg.Go(func() {
 		for {
 			select {
@@ -60,7 +60,7 @@ func shared[Out any](run func() (Out, error)) func([]struct{}) ([]Out, error) {
 	}
 }
 
-func (q *gatherer[In, Out]) seal(r *round[In, Out]) {
+func (q *batcher[In, Out]) seal(r *round[In, Out]) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.open == r {
@@ -69,7 +69,7 @@ func (q *gatherer[In, Out]) seal(r *round[In, Out]) {
 }
 
 // do joins the next round and waits for its result. ctx must be canceled when the group closes.
-func (q *gatherer[In, Out]) do(ctx context.Context, in In, weight int) (out Out, err error) {
+func (q *batcher[In, Out]) do(ctx context.Context, in In, weight int) (out Out, err error) {
 	r, place := q.join(in, weight)
 	if r == nil {
 		return out, shardcore.ErrBusy
@@ -85,7 +85,7 @@ func (q *gatherer[In, Out]) do(ctx context.Context, in In, weight int) (out Out,
 	}
 }
 
-func (q *gatherer[In, Out]) join(in In, weight int) (r *round[In, Out], place int) {
+func (q *batcher[In, Out]) join(in In, weight int) (r *round[In, Out], place int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if r = q.open; r == nil || r.weight >= roundBytes {

@@ -10,12 +10,12 @@ import (
 func TestCallsWaitForOthersOnlyBrieflyAndAtABusyReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var g gatherer
+		var b batcher
 		var added, submitted atomic.Int64
 		add := func(n int) {
 			for range n {
 				added.Add(1)
-				g.add(func() { submitted.Add(1) })
+				b.add(func() { submitted.Add(1) })
 			}
 		}
 		expect := func(waiting int64, when string) {
@@ -32,11 +32,11 @@ func TestCallsWaitForOthersOnlyBrieflyAndAtABusyReplica(t *testing.T) {
 		}
 		add(1)
 		expect(1, "at a busy replica")
-		time.Sleep(gatherWindow)
+		time.Sleep(batchWindow)
 		expect(0, "after the window")
 
 		for added.Load() < 32 {
-			time.Sleep(gatherWindow)
+			time.Sleep(batchWindow)
 			add(1)
 			expect(0, "when calls are rare")
 		}
@@ -46,7 +46,7 @@ func TestCallsWaitForOthersOnlyBrieflyAndAtABusyReplica(t *testing.T) {
 		expect(0, "when a quarter as many wait as run")
 
 		for range added.Load() {
-			g.done()
+			b.done()
 		}
 		add(1)
 		expect(0, "after all answers")
