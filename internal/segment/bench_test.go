@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The figures that docs/adr/0002-segments.md quotes come from here:
+// Run these benchmarks with:
 //
 //	go test -run '^$' -bench . -benchtime 1s ./internal/segment
 

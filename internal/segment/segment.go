@@ -11,7 +11,7 @@
 // All pages of an object are backed by memory before its buffer is returned. So if the machine is out of memory, the
 // allocation returns an error, and the first access never raises SIGBUS.
 //
-// No two locks of this package are ever held together. docs/adr/0002-segments.md has the decisions and the measurements.
+// No two locks of this package are ever held together. docs/adr/0002-segments.md explains the design.
 package segment
 
 import (
