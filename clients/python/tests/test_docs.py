@@ -7,10 +7,10 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
 import pytest
+from support.tutorial import follow
 
 ROOT = Path(__file__).resolve().parents[3]
 TIMEOUT_S = 120
@@ -24,6 +24,8 @@ def snippets() -> list[tuple[str, str]]:
     for page in [ROOT / "README.md", ROOT / "clients" / "python" / "README.md", *sorted((ROOT / "docs" / "python").glob("*.md"))]:
         text = page.read_text()
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+            if text.endswith("<!-- file: area.py -->\n", 0, match.start()):
+                continue  # It needs generated stubs, so tests/languages runs it.
             line = text.count("\n", 0, match.start()) + 2
             found.append((f"{page.relative_to(ROOT)}:{line}", match.group(1)))
     return found
@@ -71,25 +73,8 @@ def run_code(tmp_path: Path, code: str, *options: str) -> str:
 
 @pytest.mark.parametrize("name", ["ray-program.md", "first-cluster.md"])
 def test_tutorial_can_be_followed(name: str, binary: str, tmp_path: Path) -> None:
-    """Saves the page's files, runs its blocks that are marked "follow" in one shell, and compares the output that stands below them."""
-    page = (ROOT / "docs" / "start" / name).read_text()
-    for file, text in re.findall(r"<!-- file: (\S+) -->\n```\w+\n(.*?)```", page, re.DOTALL):
-        (tmp_path / file).write_text(text)
-    steps = re.findall(r"<!-- follow -->\n```sh\n(.*?)```\n(?:```text\n(.*?)```)?", page, re.DOTALL)
-    assert any(output for _, output in steps)
-    script = "".join(f"{{\n{commands}}} > {i}.out\n" for i, (commands, _) in enumerate(steps))
     env = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(binary), os.path.dirname(sys.executable), os.environ["PATH"]])}
-    with tempfile.TemporaryDirectory() as nodes:  # The paths of sockets must be shorter than those below tmp_path.
-        try:
-            command = ["bash", "-euo", "pipefail", "-c", script.replace("/tmp/", f"{nodes}/")]
-            done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-        finally:
-            for node in Path(nodes).iterdir():
-                subprocess.run([binary, "down", "--force", "--address", str(node)], capture_output=True, check=False)
-    assert done.returncode == 0, done.stderr
-    for i, (commands, output) in enumerate(steps):
-        if output:
-            assert (tmp_path / f"{i}.out").read_text() == output, commands
+    follow((ROOT / "docs" / "start" / name).read_text(), tmp_path, env, TIMEOUT_S)
 
 
 EXAMPLES = {
