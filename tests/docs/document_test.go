@@ -5,7 +5,6 @@
 //	<!-- file: NAME -->     is put into the module under that name.
 //	<!-- within: NAME -->   are statements, which must compile in testdata/NAME.go.txt.
 //	<!-- setup -->          is run by tests/newuser, since it makes a module from nothing.
-//	<!-- follow -->         is run by clients/python/tests/test_docs.py, since it needs the Python package.
 //
 // A block of Go without a comment must be what gofmt would make of it.
 package docs
@@ -33,7 +32,7 @@ var (
 )
 
 // marks has, for each mark, the languages that it may stand above; nil for any.
-var marks = map[string][]string{"run": {"sh", "go"}, "output": {"text"}, "file": nil, "within": {"go"}, "setup": {"sh"}, "follow": {"sh"}}
+var marks = map[string][]string{"run": {"sh", "go"}, "output": {"text"}, "file": nil, "within": {"go"}, "setup": {"sh"}}
 
 // blocks returns the fenced blocks of a document.
 func blocks(document string) ([]block, error) {

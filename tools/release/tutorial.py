@@ -1,0 +1,1 @@
+../../clients/python/tests/support/tutorial.py
