@@ -48,12 +48,26 @@ func (l *lender) lend(mp *mapping, b Block) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := unix.MremapPtr(from, n, to, n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
+	if err := mp.moveFromStaging(from, to, n); err != nil {
 		// The failed call may have unmapped the target range, so other mappings may reuse it. No caller has seen the
 		// address, and the lender never uses it again.
-		return nil, errors.Join(fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err)), mp.closeStaging())
+		return nil, errors.Join(err, mp.closeStaging())
 	}
 	return unsafe.Slice((*byte)(unsafe.Add(to, lead)), b.Size), nil
+}
+
+// moveFromStaging moves n bytes out of the staging mapping. It fails if another loan has given that mapping up, because
+// from may then be the address of other memory.
+func (mp *mapping) moveFromStaging(from, to unsafe.Pointer, n uintptr) error {
+	mp.stagingMu.Lock()
+	defer mp.stagingMu.Unlock()
+	if mp.noStaging {
+		return ErrNotLent
+	}
+	if _, err := unix.MremapPtr(from, n, to, n, unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED|dontUnmap); err != nil {
+		return fmt.Errorf("%w: %w", ErrNotLent, os.NewSyscallError("mremap", err))
+	}
+	return nil
 }
 
 // takeBack moves the pages of a loan back to the staging mapping, and makes the loan's address permanently

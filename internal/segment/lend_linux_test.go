@@ -5,6 +5,7 @@ package segment
 import (
 	"bytes"
 	"errors"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"testing"
@@ -143,5 +144,29 @@ func TestLoansUseWholePagesOfTheMachine(t *testing.T) {
 		if !faults(t, m, func() { _ = bytes.Clone(lent[len(lent)-1:]) }) {
 			t.Errorf("block %v can be read after its loan", b)
 		}
+	}
+}
+
+// Other memory may take the address of a staging mapping that was given up, and a loan would then expose that memory.
+func TestALoanFailsIfItsStagingMappingIsGivenUpMeanwhile(t *testing.T) {
+	t.Parallel()
+	m, _ := mapped(t, 1<<20)
+	mp := (*m.table.Load())[1]
+	m.lender.mu.Lock() // The loan waits here after it has created the staging mapping.
+	result := make(chan error, 1)
+	go func() {
+		_, err := m.Lend(Block{1, 0, PageBytes})
+		result <- err
+	}()
+	for givenUp := false; !givenUp && len(result) == 0; runtime.Gosched() {
+		mp.stagingMu.Lock()
+		if givenUp = mp.staging != nil; givenUp {
+			mp.staging, mp.noStaging = nil, true
+		}
+		mp.stagingMu.Unlock()
+	}
+	m.lender.mu.Unlock()
+	if err := <-result; !errors.Is(err, ErrNotLent) {
+		t.Errorf("the error is %v, want ErrNotLent", err)
 	}
 }
