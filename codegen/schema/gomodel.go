@@ -36,7 +36,7 @@ func Model(s *schemav1.Schema) (*model.Package, error) {
 		out.Types[m.Type.ID()] = m
 	}
 	for _, f := range s.GetFunctions() {
-		m, err := g.function(f, f.GetName(), "", model.OnTask)
+		m, err := g.function(&g.scope, f, f.GetName(), "", model.OnTask)
 		if err != nil {
 			return nil, err
 		}
@@ -79,14 +79,15 @@ func (g *goModel) actor(a *schemav1.Actor) (*model.Actor, error) {
 		return nil, err
 	}
 	for _, c := range a.GetConstructors() {
-		f, err := g.function(c, "New"+name+Constructor(a, c), "", 0)
+		f, err := g.function(&g.scope, c, "New"+name+Constructor(a, c), "", 0)
 		if err != nil {
 			return nil, err
 		}
 		out.Constructors = append(out.Constructors, &model.Constructor{Function: *f})
 	}
+	methods := Scope{Language: "Go"}
 	for _, m := range a.GetMethods() {
-		f, err := g.function(m, m.GetName(), name, model.OnMethod)
+		f, err := g.function(&methods, m, m.GetName(), name, model.OnMethod)
 		if err != nil {
 			return nil, err
 		}
@@ -119,18 +120,17 @@ func options(texts map[string]string, on model.Target, id string) (model.Options
 	return out, nil
 }
 
-// function describes a function under a name; outer is the actor of a method.
-func (g *goModel) function(f *schemav1.Function, name, outer string, on model.Target) (*model.Function, error) {
+// function describes a function under a name, and reserves the names of its stubs in scope. outer is the actor of a method.
+func (g *goModel) function(scope *Scope, f *schemav1.Function, name, outer string, on model.Target) (*model.Function, error) {
 	out := &model.Function{Name: GoName(name), Doc: f.GetDoc()}
 	for _, suffix := range []string{"Remote", "Refs"} {
-		taken := out.Name + suffix
-		if outer != "" {
-			taken = outer + "Handle." + taken
+		stub := out.Name
+		if stub != "" { // The suffix alone would be a valid name.
+			stub += suffix
 		}
-		if g.scope.names[taken] != "" || !IsIdentifier(out.Name) {
-			return nil, g.scope.Take(out.Name+suffix, f.GetName(), f.GetId())
+		if err := scope.Take(stub, f.GetName(), f.GetId()); err != nil {
+			return nil, err
 		}
-		g.scope.names[taken] = f.GetName()
 	}
 	if on != 0 {
 		var err error

@@ -137,3 +137,12 @@ func TestAnonymousStructuresAreNamedAfterTheirUse(t *testing.T) {
 		t.Error("the schema itself was changed")
 	}
 }
+
+func TestMethodsWithTheSameGoNameAreRefused(t *testing.T) {
+	t.Parallel()
+	methods := []*schemav1.Function{{Name: "size_of", Id: "A.size_of"}, {Name: "sizeOf", Id: "A.sizeOf"}}
+	_, err := Model(&schemav1.Schema{Name: "m", Actors: []*schemav1.Actor{{Name: "A", Id: "A", Methods: methods}}})
+	if err == nil || !strings.Contains(err.Error(), "size_of and sizeOf would both be SizeOfRemote") {
+		t.Errorf("the error is %v", err)
+	}
+}

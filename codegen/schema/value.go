@@ -111,8 +111,12 @@ func parameters(f *schemav1.Function) string {
 func byNames(f *schemav1.Function, given any) (map[string]any, error) {
 	switch given := given.(type) {
 	case map[string]any:
+		known := map[string]bool{}
+		for i, p := range f.GetParameters() {
+			known[parameterName(p, i)] = true
+		}
 		for _, name := range slices.Sorted(maps.Keys(given)) {
-			if !slices.ContainsFunc(f.GetParameters(), func(p *schemav1.Parameter) bool { return p.GetName() == name }) && !strings.HasPrefix(name, "arg") {
+			if !known[name] {
 				return nil, fmt.Errorf("%s has no parameter %s: it takes %s", f.GetName(), name, parameters(f))
 			}
 		}

@@ -51,6 +51,7 @@ func TestArgumentsAreReadByTheirTypes(t *testing.T) {
 		{`"status"`, `"state"`, `item has no field state: it has Status`},
 		{`"7"`, `"seven"`, `by.seven is "seven", and int is wanted`},
 		{`"rest"`, `"more"`, `All has no parameter more: it takes n, x, data, at, every, item, by, rest`},
+		{`"rest"`, `"args"`, `All has no parameter args`},
 		{`{"n"`, `{"m"`, `All has no parameter m`},
 		{good, `{}`, `the argument n is missing`},
 		{good, `{} {}`, `more than one`},
