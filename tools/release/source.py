@@ -34,7 +34,8 @@ def read_version(root: Path) -> str:
         stated += [(name, version) for version in found]
     version = stated[0][1]
     if any(other != version for _, other in stated):
-        raise ReleaseError("the packages state different versions, so run make generate:\n" + "\n".join(f"  {name}: {other}" for name, other in stated))
+        listed = "\n".join(f"  {name}: {other}" for name, other in stated)
+        raise ReleaseError(f"the packages state different versions, so run make generate:\n{listed}")
     if not re.fullmatch(r"\d+\.\d+\.\d+", version):  # Python and npm spell a pre-release differently.
         raise ReleaseError(f"the version is {version}, but it must be three numbers, such as 1.2.0")
     return version
