@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,4 +38,29 @@ func TestRayHeadKeepsItsStateInTheStorageDirectory(t *testing.T) {
 	if got := second.countNodes(); got != 2 {
 		t.Errorf("%d nodes are alive, want the head and its member", got)
 	}
+}
+
+func TestRayHeadReplacesItsTokenAndAuthorityAndKeepsItsState(t *testing.T) {
+	t.Parallel()
+	old := newRayMachine(t, rayTestToken, "RAY_gcs_storage_path="+newRayMachine(t).home)
+	_, banner := old.startHead()
+	old.must("job", "submit", "--submission-id=kept", "--", "true")
+	old.must("stop")
+	path := filepath.Join(submatch(t, dirInBanner, banner), "authority")
+	before, err := os.ReadFile(path)
+	if err := errors.Join(err, os.Remove(path)); err != nil {
+		t.Fatal(err)
+	}
+
+	renewed := old.with(rayTestToken + "-new")
+	address, _ := renewed.startHead()
+	if after, err := os.ReadFile(path); err != nil || bytes.Equal(before, after) {
+		t.Errorf("the head has no new authority: %v", err)
+	}
+	if got := renewed.must("job", "status", "kept"); !strings.Contains(got, "succeeded") {
+		t.Errorf("the first head's job: %s", got)
+	}
+	join := smallRayNode("start", "--address", address)
+	old.refuses(exitFailed, "the head has a different secret", join...)
+	renewed.must(join...)
 }

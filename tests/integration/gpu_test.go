@@ -33,3 +33,15 @@ func TestWorkerInheritsItsNodesEnvironmentAndSeesOnlyItsOwnGPUs(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkerExitsAfterATaskWithAGPU(t *testing.T) {
+	t.Parallel()
+	harness.Alone(t, func() {
+		ctx := harness.Open(t, mobula.WithGPUs(1))
+		first := harness.Get(t, work.HereRemote(ctx, mobula.GPU(1))).PID
+		if second := harness.Get(t, work.HereRemote(ctx, mobula.GPU(1))).PID; second == first {
+			t.Errorf("process %d has run both tasks", first)
+		}
+		allGone(t, []int{first})
+	})
+}

@@ -59,6 +59,32 @@ def test_bundles_share_devices(resource: str, variable: str, options: dict[str, 
     remove_placement_group(group)
 
 
+@pytest.mark.parametrize(("amounts", "want"), [([0.25] * 4, [[0.25] * 4]), ([0.4] * 2 + [0.3] * 4, [[0.4, 0.3, 0.3]] * 2)])
+def test_bundles_are_packed_as_the_manual_shows(amounts: list[float], want: list[list[float]]) -> None:
+    group = placement_group([{"GPU": amount} for amount in amounts])
+    by_device: dict[str | None, list[float]] = {}
+    for index, amount in enumerate(amounts):
+        task = look.options(num_cpus=0, num_gpus=amount, scheduling_strategy=PlacementGroupSchedulingStrategy(group, index))
+        by_device.setdefault(mobula.get(task.remote(), timeout=60)[0], []).append(amount)
+    remove_placement_group(group)
+    assert list(by_device.values()) == want
+
+
+def test_a_worker_exits_after_a_task_with_a_gpu() -> None:
+    task = mobula.remote(num_gpus=2)(lambda: os.getpid())
+    first, second = (mobula.get(task.remote(), timeout=60) for _ in range(2))
+    assert first != second
+    eventually(lambda: not os.path.exists(f"{PROC}/{first}"))
+
+
+def test_a_waiting_task_releases_its_cpus_and_keeps_its_gpu() -> None:
+    @mobula.remote(num_cpus=2, num_gpus=1)
+    def parent() -> Any:
+        return mobula.get(look.options(num_gpus=1).remote())[0], os.environ["CUDA_VISIBLE_DEVICES"]
+
+    assert sorted(mobula.get(parent.remote(), timeout=60)) == ["0", "1"]
+
+
 def test_rays_variable_hides_the_gpus_from_work_without_any() -> None:
     hidden = look.options(runtime_env={"env_vars": {"RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO": "1"}})
     assert mobula.get(hidden.remote(), timeout=60)[:2] == ("", [])

@@ -86,6 +86,16 @@ def test_ray_that_is_not_installed_is_a_usage_error(capsys: pytest.CaptureFixtur
     assert "has no Ray" in capsys.readouterr().err
 
 
+def test_the_command_runs_a_program_on_both_systems(binary: str, tmp_path: Path) -> None:
+    (tmp_path / "ray.py").touch()
+    (tmp_path / "ray-2.60.0.dist-info").mkdir()
+    (tmp_path / "ray-2.60.0.dist-info" / "METADATA").write_text("Name: ray\nVersion: 2.60.0\n")
+    (tmp_path / "script.py").write_text("import ray\nprint(ray.__name__)\n")
+    command = [str(Path(sys.executable).with_name("mobula")), "compare", "--", sys.executable, "script.py"]
+    done = subprocess.run(command, cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, text=True, timeout=120)
+    assert {"-ray", "+mobula.ray"} <= set(done.stdout.splitlines()), done.stdout + done.stderr
+
+
 def test_bench_measures_units_of_work_per_second() -> None:
     calls = []
     line = bench.measure("line", lambda: calls.append(1), 10, pause_s=0, warmup_s=0.01, round_s=0.01)

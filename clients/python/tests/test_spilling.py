@@ -6,8 +6,10 @@ import gc
 
 import numpy as np
 import pytest
+from support.eventually import eventually
 
 import mobula
+from mobula.util.state import list_objects
 
 STORE, SIZE = 32 << 20, 4 << 20
 
@@ -101,3 +103,17 @@ def test_a_place_that_values_cannot_go_to_is_refused():
     mobula.shutdown()
     with pytest.raises(ValueError, match="file system"):
         mobula.init(_system_config={"object_spilling_config": '{"type": "smart_open", "params": {"uri": "s3://bucket"}}'})
+
+
+def test_a_dropped_ref_frees_its_object_without_the_garbage_collector():
+    def is_stored() -> bool:
+        return any(row.object_size >= SIZE for row in list_objects())
+
+    gc.disable()
+    try:
+        ref = mobula.put(numbered(1))
+        eventually(is_stored)
+        del ref
+        eventually(lambda: not is_stored())
+    finally:
+        gc.enable()

@@ -4,6 +4,7 @@ import { after, before, test } from "node:test";
 import * as mobula from "../src/index.js";
 import { TESTS } from "./cluster.js";
 import { eventually } from "./framework.js";
+import { ones, sum } from "./remote.js";
 import { Meter, parentPid, parentPidIn, RemoteGates } from "./stateful.js";
 
 const { get, kv, metrics } = mobula;
@@ -54,6 +55,14 @@ test("bundles choose their nodes by label", async () => {
   const inZone = (zone: string) => ({ numCpus: 0.5, labelSelector: { zone } });
   const group = await mobula.placementGroup([inZone("b"), inZone("!b")]);
   assert.deepEqual(group.nodeIds, [member.id, head.id]);
+  await mobula.removePlacementGroup(group);
+});
+
+test("bundles choose the head by its role, and a node by its address", async () => {
+  const bundle = (name: string, value: string) => ({ numCpus: 0.1, labelSelector: { [`mobula.dev/${name}`]: value } });
+  const bundles = [bundle("role", "member"), bundle("role", "!member"), bundle("address", "127.0.0.1")];
+  const group = await mobula.placementGroup(bundles, { timeoutMs: 60_000 });
+  assert.deepEqual(group.nodeIds.slice(0, 2), [member.id, head.id]);
   await mobula.removePlacementGroup(group);
 });
 
@@ -141,6 +150,22 @@ test("options that cannot be honoured are refused", async () => {
     () => cluster.addNode({ cpus: 1 } as never),
   ];
   for (const call of refused) await assert.rejects(async () => call(), { code: "INVALID_ARGUMENT" }, String(call));
+});
+
+test("spread tasks run on every node, although the first node is idle", async () => {
+  const [spread, parents] = [parentPid.options({ scheduling: "spread", numCpus: 0.1 }), new Set<number>()];
+  await eventually("two nodes have run a task", async () => parents.add(await get(spread.remote())).size === 2);
+});
+
+test("a result that is lost with its node is reconstructed if its task has retries", async () => {
+  const resources = { spare: 1 };
+  const lost = await cluster.addNode({ resources });
+  const [retried, once] = [ones.options({ resources }).remote(1 << 18), ones.options({ resources, maxRetries: 0 }).remote(1 << 18)];
+  await get([sum.options({ resources }).remote(retried), sum.options({ resources }).remote(once)]);
+  await lost.kill();
+  await cluster.addNode({ resources });
+  assert.equal(await get(sum.remote(retried)), 1 << 18);
+  await assert.rejects(get(once), { code: "OBJECT_LOST" });
 });
 
 test("killing a node fails the calls of its actors, and stopping the cluster disconnects the program", async () => {

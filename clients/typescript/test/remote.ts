@@ -145,3 +145,34 @@ export const RefHolder = mobula.actor(
     }
   },
 );
+
+/** Appends a character to a file, and then crashes or throws. */
+export const attempt = mobula.remote("attempt", (path: string, outcome: string) => {
+  appendFileSync(path, "x");
+  if (outcome === "crashes") process.kill(process.pid, "SIGKILL");
+  throw new Error("the attempt has failed");
+});
+
+/** Sets the numbers to zero. */
+export const erase = mobula.remote("erase", (numbers: Float64Array) => numbers.fill(0).length);
+
+/** Records how its calls run. */
+export const Probe = mobula.actor(
+  "Probe",
+  class {
+    #started = 0;
+
+    /** Waits, and returns how many calls have started by then. */
+    async pause(ms: number): Promise<number> {
+      this.#started++;
+      await new Promise((resolve) => setTimeout(resolve, ms));
+      return this.#started;
+    }
+
+    /** Appends a character to a file, and crashes. */
+    crash(path: string): void {
+      appendFileSync(path, "x");
+      process.kill(process.pid, "SIGKILL");
+    }
+  },
+);

@@ -94,6 +94,46 @@ test("code that ends its process fails the task, and no other", async () => {
 
 const written = (file: string) => (existsSync(file) ? readFileSync(file, "utf8") : "");
 
+test("a crashed task is retried, and a task that throws is retried only on request", async () => {
+  const attempts = async (name: string, outcome: string, options: mobula.TaskOptions) => {
+    const path = join(directory, name);
+    await assert.rejects(mobula.get(remote.attempt.options(options).remote(path, outcome) as mobula.Ref<unknown>));
+    return written(path).length;
+  };
+  assert.equal(await attempts("crash", "crashes", { maxRetries: 1 }), 2);
+  assert.equal(await attempts("error", "throws", {}), 1);
+  assert.equal(await attempts("retried error", "throws", { retryExceptions: true, retryDelayMs: 0 }), 4);
+});
+
+test("a task does not run if its argument has failed", async () => {
+  const path = join(directory, "dependent");
+  await assert.rejects(mobula.get(remote.attempt.remote(path, remote.fail.remote())), { execution: "not executed" });
+  assert.equal(written(path), "");
+});
+
+test("a task changes only its own copy of a large argument", async () => {
+  const numbers = await mobula.put(new Float64Array(1 << 18).fill(1));
+  await mobula.get(remote.erase.remote(numbers));
+  assert.equal(await mobula.get(remote.sum.remote(numbers)), 1 << 18);
+});
+
+test("by default an actor keeps no CPU, runs one call at a time, and dies with its process", async () => {
+  const [probe, path] = [remote.Probe.remote(), join(directory, "default actor")];
+  assert.deepEqual(await mobula.get([probe.pause.remote(50), probe.pause.remote(0)]), [1, 2]);
+  assert.equal(await mobula.get(remote.square.options({ numCpus: 2 }).remote(2), { timeoutMs: 60_000 }), 4);
+  await assert.rejects(mobula.get(probe.crash.remote(path)), { code: "ACTOR_DIED" });
+  await assert.rejects(mobula.get(probe.pause.remote(0)), { code: "ACTOR_DIED" });
+  assert.equal(written(path), "x");
+});
+
+test("a restarted actor has a new state, and repeats an interrupted call on request", async () => {
+  const [probe, path] = [remote.Probe.options({ maxRestarts: 2, maxTaskRetries: 1 }).remote(), join(directory, "restarted actor")];
+  await mobula.get(probe.pause.remote(0));
+  await assert.rejects(mobula.get(probe.crash.remote(path)));
+  assert.deepEqual([written(path), await mobula.get(probe.pause.remote(0))], ["xx", 1]);
+  mobula.kill(probe);
+});
+
 test("a task that is cancelled is notified by its signal", async () => {
   for (const how of ["cancel", "signal"] as const) {
     const file = join(directory, how);

@@ -79,3 +79,7 @@ def test_variables_of_ray_are_honoured_or_refused(monkeypatch):
     monkeypatch.setenv("RAY_SERVE_HTTP_KEEP_ALIVE_TIMEOUT_S", "7")
     code = "from mobula.serve import HTTPOptions as O; assert O() == O(host='127.0.0.2', keep_alive_timeout_s=7)"
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+def test_the_proxy_of_a_program_is_on_loopback_by_default():
+    assert serve.HTTPOptions().host == "127.0.0.1"
