@@ -99,7 +99,7 @@ func ParentRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{
 	return stub.Submit0(call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Attempt *stub.Func
 	Count   *stub.Func
@@ -192,8 +192,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AttemptHasChanged_RunGoGenerate func(context.Context, string) (string, int)
 	var _ AttemptHasChanged_RunGoGenerate = Attempt

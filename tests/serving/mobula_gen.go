@@ -21,7 +21,7 @@ const _ = stub.V3
 // Model multiplies.
 type ModelHandle struct{ mobula.Handle }
 
-// NewModelRemote makes an actor with NewModel and returns its handle at once.
+// NewModelRemote creates an actor with NewModel and returns its handle at once.
 //
 // NewModel makes a model.
 func NewModelRemote(ctx context.Context, factor int, opts ...mobula.Option) ModelHandle {
@@ -30,7 +30,7 @@ func NewModelRemote(ctx context.Context, factor int, opts ...mobula.Option) Mode
 	return ModelHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewModelRefs is NewModelRemote with refs for arguments: the actor is made when all of them are ready.
+// NewModelRefs is NewModelRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewModelRefs(ctx context.Context, factor mobula.Ref[int], opts ...mobula.Option) ModelHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewModel, 1, opts)
@@ -38,7 +38,7 @@ func NewModelRefs(ctx context.Context, factor mobula.Ref[int], opts ...mobula.Op
 	return ModelHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetModel returns the handle of the living Model actor with the name.
+// GetModel returns the handle of the live Model actor with the given name.
 func GetModel(ctx context.Context, name string, opts ...mobula.Option) (ModelHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Model, name, opts)
 	return ModelHandle{Handle: handle}, err
@@ -78,7 +78,7 @@ func (h ModelHandle) OneRefs(ctx context.Context, x mobula.Ref[int], opts ...mob
 	return stub.Submit1[int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Model      *stub.Class
 	NewModel   *stub.Func
@@ -139,8 +139,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type NewModelHasChanged_RunGoGenerate func(int) (*Model, error)
 	var _ NewModelHasChanged_RunGoGenerate = NewModel

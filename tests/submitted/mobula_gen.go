@@ -24,7 +24,7 @@ func LookRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[[]string]
 	return stub.Submit1[[]string](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Look *stub.Func
 }
@@ -51,8 +51,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type LookHasChanged_RunGoGenerate func() ([]string, error)
 	var _ LookHasChanged_RunGoGenerate = Look

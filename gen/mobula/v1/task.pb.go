@@ -753,8 +753,8 @@ type Template struct {
 	Definition []byte `protobuf:"bytes,9,opt,name=definition,proto3" json:"definition,omitempty"`
 	// Whether results must be readable in every language. A result that only the function's own language can read is then an error.
 	Portable bool `protobuf:"varint,10,opt,name=portable,proto3" json:"portable,omitempty"`
-	// A description of the class, for a client that looks up the actor by its name; at most 64 KiB. Each language defines
-	// the format, and the node does not read it.
+	// A description of the class, for a client that looks up the actor by its name; at most 768 KiB. Each language
+	// defines the format, and the node does not read it.
 	Description []byte `protobuf:"bytes,11,opt,name=description,proto3" json:"description,omitempty"`
 	// The absolute path of the Go program that serves the function or class. It is set if the language is Go and the
 	// driver is not such a program itself.

@@ -33,7 +33,7 @@ func SquareRefs(ctx context.Context, x mobula.Ref[int], opts ...mobula.Option) m
 	return stub.Submit1[int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Square *stub.Func
 }
@@ -59,8 +59,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type SquareHasChanged_RunGoGenerate func(int) int
 	var _ SquareHasChanged_RunGoGenerate = Square

@@ -33,7 +33,7 @@ func SleepRefs(ctx context.Context, seconds mobula.Ref[float64], opts ...mobula.
 	return stub.Submit1[float64](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Sleep *stub.Func
 }
@@ -59,8 +59,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type SleepHasChanged_RunGoGenerate func(float64) float64
 	var _ SleepHasChanged_RunGoGenerate = Sleep

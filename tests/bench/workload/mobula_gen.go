@@ -171,7 +171,7 @@ func TallyRefs(ctx context.Context, path mobula.Ref[string], number mobula.Ref[i
 // Client is an actor that calls: servers, or tasks.
 type ClientHandle struct{ mobula.Handle }
 
-// NewClientRemote makes an actor with NewClient and returns its handle at once.
+// NewClientRemote creates an actor with NewClient and returns its handle at once.
 //
 // NewClient makes a client of the servers.
 func NewClientRemote(ctx context.Context, servers []ServerHandle, opts ...mobula.Option) ClientHandle {
@@ -180,7 +180,7 @@ func NewClientRemote(ctx context.Context, servers []ServerHandle, opts ...mobula
 	return ClientHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewClientRefs is NewClientRemote with refs for arguments: the actor is made when all of them are ready.
+// NewClientRefs is NewClientRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewClientRefs(ctx context.Context, servers mobula.Ref[[]ServerHandle], opts ...mobula.Option) ClientHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewClient, 1, opts)
@@ -188,7 +188,7 @@ func NewClientRefs(ctx context.Context, servers mobula.Ref[[]ServerHandle], opts
 	return ClientHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetClient returns the handle of the living Client actor with the name.
+// GetClient returns the handle of the live Client actor with the given name.
 func GetClient(ctx context.Context, name string, opts ...mobula.Option) (ClientHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Client, name, opts)
 	return ClientHandle{Handle: handle}, err
@@ -250,7 +250,7 @@ func (h ClientHandle) TasksRefs(ctx context.Context, n mobula.Ref[int], opts ...
 // Gate holds back what waits for it until it is opened.
 type GateHandle struct{ mobula.Handle }
 
-// NewGateRemote makes an actor with NewGate and returns its handle at once.
+// NewGateRemote creates an actor with NewGate and returns its handle at once.
 //
 // NewGate makes a closed gate.
 func NewGateRemote(ctx context.Context, opts ...mobula.Option) GateHandle {
@@ -258,7 +258,7 @@ func NewGateRemote(ctx context.Context, opts ...mobula.Option) GateHandle {
 	return GateHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetGate returns the handle of the living Gate actor with the name.
+// GetGate returns the handle of the live Gate actor with the given name.
 func GetGate(ctx context.Context, name string, opts ...mobula.Option) (GateHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Gate, name, opts)
 	return GateHandle{Handle: handle}, err
@@ -285,7 +285,7 @@ func (h GateHandle) PassRemote(ctx context.Context, opts ...mobula.Option) mobul
 // Holder keeps refs.
 type HolderHandle struct{ mobula.Handle }
 
-// NewHolderRemote makes an actor with NewHolder and returns its handle at once.
+// NewHolderRemote creates an actor with NewHolder and returns its handle at once.
 //
 // NewHolder makes a holder without any.
 func NewHolderRemote(ctx context.Context, opts ...mobula.Option) HolderHandle {
@@ -293,7 +293,7 @@ func NewHolderRemote(ctx context.Context, opts ...mobula.Option) HolderHandle {
 	return HolderHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetHolder returns the handle of the living Holder actor with the name.
+// GetHolder returns the handle of the live Holder actor with the given name.
 func GetHolder(ctx context.Context, name string, opts ...mobula.Option) (HolderHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Holder, name, opts)
 	return HolderHandle{Handle: handle}, err
@@ -321,7 +321,7 @@ func (h HolderHandle) KeepRefs(ctx context.Context, refs mobula.Ref[[]mobula.Ref
 // Server is an actor that is called.
 type ServerHandle struct{ mobula.Handle }
 
-// NewServerRemote makes an actor with NewServer and returns its handle at once.
+// NewServerRemote creates an actor with NewServer and returns its handle at once.
 //
 // NewServer makes a server.
 func NewServerRemote(ctx context.Context, opts ...mobula.Option) ServerHandle {
@@ -329,7 +329,7 @@ func NewServerRemote(ctx context.Context, opts ...mobula.Option) ServerHandle {
 	return ServerHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetServer returns the handle of the living Server actor with the name.
+// GetServer returns the handle of the live Server actor with the given name.
 func GetServer(ctx context.Context, name string, opts ...mobula.Option) (ServerHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Server, name, opts)
 	return ServerHandle{Handle: handle}, err
@@ -360,7 +360,7 @@ func (h ServerHandle) SmallValueArgRefs(ctx context.Context, arg1 mobula.Ref[int
 	return stub.Submit1[[]byte](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Client               *stub.Class
 	Gate                 *stub.Class
@@ -726,8 +726,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AfterHasChanged_RunGoGenerate func([]byte) []byte
 	var _ AfterHasChanged_RunGoGenerate = After

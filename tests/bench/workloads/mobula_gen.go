@@ -60,7 +60,7 @@ func ScoreRefs(ctx context.Context, records mobula.Ref[[]Record], opts ...mobula
 // Simulator is an actor that is stepped by one call at a time.
 type SimulatorHandle struct{ mobula.Handle }
 
-// NewSimulatorRemote makes an actor with NewSimulator and returns its handle at once.
+// NewSimulatorRemote creates an actor with NewSimulator and returns its handle at once.
 //
 // NewSimulator returns a simulator at position 0.
 func NewSimulatorRemote(ctx context.Context, opts ...mobula.Option) SimulatorHandle {
@@ -68,7 +68,7 @@ func NewSimulatorRemote(ctx context.Context, opts ...mobula.Option) SimulatorHan
 	return SimulatorHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetSimulator returns the handle of the living Simulator actor with the name.
+// GetSimulator returns the handle of the live Simulator actor with the given name.
 func GetSimulator(ctx context.Context, name string, opts ...mobula.Option) (SimulatorHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Simulator, name, opts)
 	return SimulatorHandle{Handle: handle}, err
@@ -91,7 +91,7 @@ func (h SimulatorHandle) StepRefs(ctx context.Context, action mobula.Ref[int], o
 	return stub.Submit1[int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Simulator      *stub.Class
 	Burn           *stub.Func
@@ -172,8 +172,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type BurnHasChanged_RunGoGenerate func(time.Duration, int, int) (int, error)
 	var _ BurnHasChanged_RunGoGenerate = Burn

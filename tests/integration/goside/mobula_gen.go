@@ -246,7 +246,7 @@ func UnsendableRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[map
 // Counter counts.
 type CounterHandle struct{ mobula.Handle }
 
-// NewCounterRemote makes an actor with NewCounter and returns its handle at once.
+// NewCounterRemote creates an actor with NewCounter and returns its handle at once.
 //
 // NewCounter makes a counter; it cannot start below zero.
 func NewCounterRemote(ctx context.Context, start int, opts ...mobula.Option) CounterHandle {
@@ -255,15 +255,15 @@ func NewCounterRemote(ctx context.Context, start int, opts ...mobula.Option) Cou
 	return CounterHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewCounterRefs is NewCounterRemote with refs for arguments: the actor is made when all of them are ready.
-// mobula.Val turns a plain value into a ref.
+// NewCounterRefs is NewCounterRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
 func NewCounterRefs(ctx context.Context, start mobula.Ref[int], opts ...mobula.Option) CounterHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewCounter, 1, opts)
 	stub.ArgRef(call, start)
 	return CounterHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetCounter returns the handle of the living Counter actor with the name.
+// GetCounter returns the handle of the live Counter actor with the given name.
 func GetCounter(ctx context.Context, name string, opts ...mobula.Option) (CounterHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Counter, name, opts)
 	return CounterHandle{Handle: handle}, err
@@ -311,7 +311,7 @@ func (h CounterHandle) StepsRefs(ctx context.Context, n mobula.Ref[int], opts ..
 	return stub.SubmitStream[int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Counter       *stub.Class
 	Add           *stub.Func
@@ -633,8 +633,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AddHasChanged_RunGoGenerate func(int, int) int
 	var _ AddHasChanged_RunGoGenerate = Add

@@ -82,7 +82,7 @@ func PrintRefs(ctx context.Context, lines mobula.Ref[int], opts ...mobula.Option
 // Forest is an actor.
 type ForestHandle struct{ mobula.Handle }
 
-// NewForestRemote makes an actor with NewForest and returns its handle at once.
+// NewForestRemote creates an actor with NewForest and returns its handle at once.
 //
 // NewForest waits for tasks while it is made.
 func NewForestRemote(ctx context.Context, trees int, opts ...mobula.Option) ForestHandle {
@@ -91,7 +91,7 @@ func NewForestRemote(ctx context.Context, trees int, opts ...mobula.Option) Fore
 	return ForestHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewForestRefs is NewForestRemote with refs for arguments: the actor is made when all of them are ready.
+// NewForestRefs is NewForestRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewForestRefs(ctx context.Context, trees mobula.Ref[int], opts ...mobula.Option) ForestHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewForest, 1, opts)
@@ -99,7 +99,7 @@ func NewForestRefs(ctx context.Context, trees mobula.Ref[int], opts ...mobula.Op
 	return ForestHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetForest returns the handle of the living Forest actor with the name.
+// GetForest returns the handle of the live Forest actor with the given name.
 func GetForest(ctx context.Context, name string, opts ...mobula.Option) (ForestHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Forest, name, opts)
 	return ForestHandle{Handle: handle}, err
@@ -129,13 +129,13 @@ func (h ForestHandle) LeavesRefs(ctx context.Context, depth mobula.Ref[int], how
 // Friend is an actor that knows others, itself perhaps.
 type FriendHandle struct{ mobula.Handle }
 
-// NewFriendRemote makes an actor that starts as the zero Friend, and returns its handle at once.
+// NewFriendRemote creates an actor that starts as the zero Friend, and returns its handle at once.
 func NewFriendRemote(ctx context.Context, opts ...mobula.Option) FriendHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewFriend, 0, opts)
 	return FriendHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetFriend returns the handle of the living Friend actor with the name.
+// GetFriend returns the handle of the live Friend actor with the given name.
 func GetFriend(ctx context.Context, name string, opts ...mobula.Option) (FriendHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Friend, name, opts)
 	return FriendHandle{Handle: handle}, err
@@ -217,7 +217,7 @@ func (h FriendHandle) MeetRefs(ctx context.Context, other mobula.Ref[FriendHandl
 	return stub.Submit0(call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Forest           *stub.Class
 	Friend           *stub.Class
@@ -442,8 +442,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AskForHasChanged_RunGoGenerate func(context.Context, FriendHandle) (int, error)
 	var _ AskForHasChanged_RunGoGenerate = AskFor

@@ -771,7 +771,7 @@ func WholeRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[bool] {
 // Cellar is an actor that keeps its arguments themselves, as Go methods do.
 type CellarHandle struct{ mobula.Handle }
 
-// NewCellarRemote makes an actor with NewCellar and returns its handle at once.
+// NewCellarRemote creates an actor with NewCellar and returns its handle at once.
 //
 // NewCellar keeps a crate from the start.
 func NewCellarRemote(ctx context.Context, first Crate, opts ...mobula.Option) CellarHandle {
@@ -780,7 +780,7 @@ func NewCellarRemote(ctx context.Context, first Crate, opts ...mobula.Option) Ce
 	return CellarHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewCellarRefs is NewCellarRemote with refs for arguments: the actor is made when all of them are ready.
+// NewCellarRefs is NewCellarRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewCellarRefs(ctx context.Context, first mobula.Ref[Crate], opts ...mobula.Option) CellarHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewCellar, 1, opts)
@@ -788,7 +788,7 @@ func NewCellarRefs(ctx context.Context, first mobula.Ref[Crate], opts ...mobula.
 	return CellarHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetCellar returns the handle of the living Cellar actor with the name.
+// GetCellar returns the handle of the live Cellar actor with the given name.
 func GetCellar(ctx context.Context, name string, opts ...mobula.Option) (CellarHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Cellar, name, opts)
 	return CellarHandle{Handle: handle}, err
@@ -870,7 +870,7 @@ func (h CellarHandle) StoreRefs(ctx context.Context, crate mobula.Ref[Crate], on
 // Closer is an actor that tells a gate when it is closed.
 type CloserHandle struct{ mobula.Handle }
 
-// NewCloserRemote makes an actor with NewCloser and returns its handle at once.
+// NewCloserRemote creates an actor with NewCloser and returns its handle at once.
 //
 // NewCloser makes a closer.
 func NewCloserRemote(ctx context.Context, address, name string, opts ...mobula.Option) CloserHandle {
@@ -880,7 +880,7 @@ func NewCloserRemote(ctx context.Context, address, name string, opts ...mobula.O
 	return CloserHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewCloserRefs is NewCloserRemote with refs for arguments: the actor is made when all of them are ready.
+// NewCloserRefs is NewCloserRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewCloserRefs(ctx context.Context, address, name mobula.Ref[string], opts ...mobula.Option) CloserHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewCloser, 2, opts)
@@ -889,7 +889,7 @@ func NewCloserRefs(ctx context.Context, address, name mobula.Ref[string], opts .
 	return CloserHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetCloser returns the handle of the living Closer actor with the name.
+// GetCloser returns the handle of the live Closer actor with the given name.
 func GetCloser(ctx context.Context, name string, opts ...mobula.Option) (CloserHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Closer, name, opts)
 	return CloserHandle{Handle: handle}, err
@@ -908,13 +908,13 @@ func (h CloserHandle) PIDRemote(ctx context.Context, opts ...mobula.Option) mobu
 // Ledger is an actor that goes on where it was when its process has died.
 type LedgerHandle struct{ mobula.Handle }
 
-// NewLedgerRemote makes an actor that starts as the zero Ledger, and returns its handle at once.
+// NewLedgerRemote creates an actor that starts as the zero Ledger, and returns its handle at once.
 func NewLedgerRemote(ctx context.Context, opts ...mobula.Option) LedgerHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewLedger, 0, opts)
 	return LedgerHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetLedger returns the handle of the living Ledger actor with the name.
+// GetLedger returns the handle of the live Ledger actor with the given name.
 func GetLedger(ctx context.Context, name string, opts ...mobula.Option) (LedgerHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Ledger, name, opts)
 	return LedgerHandle{Handle: handle}, err
@@ -950,7 +950,7 @@ func (h LedgerHandle) DieRemote(ctx context.Context, opts ...mobula.Option) mobu
 // Log is an actor that remembers what it was told, in order.
 type LogHandle struct{ mobula.Handle }
 
-// NewLogRemote makes an actor with NewLog and returns its handle at once.
+// NewLogRemote creates an actor with NewLog and returns its handle at once.
 //
 // NewLog makes a log with a first line.
 func NewLogRemote(ctx context.Context, first string, opts ...mobula.Option) LogHandle {
@@ -959,7 +959,7 @@ func NewLogRemote(ctx context.Context, first string, opts ...mobula.Option) LogH
 	return LogHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewLogRefs is NewLogRemote with refs for arguments: the actor is made when all of them are ready.
+// NewLogRefs is NewLogRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewLogRefs(ctx context.Context, first mobula.Ref[string], opts ...mobula.Option) LogHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewLog, 1, opts)
@@ -967,7 +967,7 @@ func NewLogRefs(ctx context.Context, first mobula.Ref[string], opts ...mobula.Op
 	return LogHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewLogFailingRemote makes an actor with NewLogFailing and returns its handle at once.
+// NewLogFailingRemote creates an actor with NewLogFailing and returns its handle at once.
 //
 // NewLogFailing fails, or panics when the reason is "panic".
 func NewLogFailingRemote(ctx context.Context, reason string, opts ...mobula.Option) LogHandle {
@@ -976,7 +976,7 @@ func NewLogFailingRemote(ctx context.Context, reason string, opts ...mobula.Opti
 	return LogHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewLogFailingRefs is NewLogFailingRemote with refs for arguments: the actor is made when all of them are
+// NewLogFailingRefs is NewLogFailingRemote with refs for arguments: the actor is created when all of them are
 // ready. mobula.Val turns a plain value into a ref.
 func NewLogFailingRefs(ctx context.Context, reason mobula.Ref[string], opts ...mobula.Option) LogHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewLogFailing, 1, opts)
@@ -984,7 +984,7 @@ func NewLogFailingRefs(ctx context.Context, reason mobula.Ref[string], opts ...m
 	return LogHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewLogGatedRemote makes an actor with NewLogGated and returns its handle at once.
+// NewLogGatedRemote creates an actor with NewLogGated and returns its handle at once.
 //
 // NewLogGated passes a gate before it is made.
 func NewLogGatedRemote(ctx context.Context, address, name string, opts ...mobula.Option) LogHandle {
@@ -994,8 +994,8 @@ func NewLogGatedRemote(ctx context.Context, address, name string, opts ...mobula
 	return LogHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewLogGatedRefs is NewLogGatedRemote with refs for arguments: the actor is made when all of them are ready.
-// mobula.Val turns a plain value into a ref.
+// NewLogGatedRefs is NewLogGatedRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
 func NewLogGatedRefs(ctx context.Context, address, name mobula.Ref[string], opts ...mobula.Option) LogHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewLogGated, 2, opts)
 	stub.ArgRef(call, address)
@@ -1003,7 +1003,7 @@ func NewLogGatedRefs(ctx context.Context, address, name mobula.Ref[string], opts
 	return LogHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetLog returns the handle of the living Log actor with the name.
+// GetLog returns the handle of the live Log actor with the given name.
 func GetLog(ctx context.Context, name string, opts ...mobula.Option) (LogHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Log, name, opts)
 	return LogHandle{Handle: handle}, err
@@ -1197,13 +1197,13 @@ func (h LogHandle) WhereRemote(ctx context.Context, opts ...mobula.Option) mobul
 // Reel is an actor that gives a stream.
 type ReelHandle struct{ mobula.Handle }
 
-// NewReelRemote makes an actor that starts as the zero Reel, and returns its handle at once.
+// NewReelRemote creates an actor that starts as the zero Reel, and returns its handle at once.
 func NewReelRemote(ctx context.Context, opts ...mobula.Option) ReelHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewReel, 0, opts)
 	return ReelHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetReel returns the handle of the living Reel actor with the name.
+// GetReel returns the handle of the live Reel actor with the given name.
 func GetReel(ctx context.Context, name string, opts ...mobula.Option) (ReelHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Reel, name, opts)
 	return ReelHandle{Handle: handle}, err
@@ -1239,7 +1239,7 @@ func (h ReelHandle) TurnsRemote(ctx context.Context, opts ...mobula.Option) mobu
 // Shelf is an actor that keeps what programs give it.
 type ShelfHandle struct{ mobula.Handle }
 
-// NewShelfRemote makes an actor with NewShelf and returns its handle at once.
+// NewShelfRemote creates an actor with NewShelf and returns its handle at once.
 //
 // NewShelf makes an empty shelf.
 func NewShelfRemote(ctx context.Context, opts ...mobula.Option) ShelfHandle {
@@ -1247,7 +1247,7 @@ func NewShelfRemote(ctx context.Context, opts ...mobula.Option) ShelfHandle {
 	return ShelfHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetShelf returns the handle of the living Shelf actor with the name.
+// GetShelf returns the handle of the live Shelf actor with the given name.
 func GetShelf(ctx context.Context, name string, opts ...mobula.Option) (ShelfHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Shelf, name, opts)
 	return ShelfHandle{Handle: handle}, err
@@ -1350,7 +1350,7 @@ func (h ShelfHandle) SizesRemote(ctx context.Context, opts ...mobula.Option) mob
 // Solo is an actor that may have only one incarnation at a time. Its process holds the lock of a file while it runs.
 type SoloHandle struct{ mobula.Handle }
 
-// NewSoloRemote makes an actor with NewSolo and returns its handle at once.
+// NewSoloRemote creates an actor with NewSolo and returns its handle at once.
 //
 // NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it records that in a
 // second file.
@@ -1360,7 +1360,7 @@ func NewSoloRemote(ctx context.Context, path string, opts ...mobula.Option) Solo
 	return SoloHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewSoloRefs is NewSoloRemote with refs for arguments: the actor is made when all of them are ready.
+// NewSoloRefs is NewSoloRemote with refs for arguments: the actor is created when all of them are ready.
 // mobula.Val turns a plain value into a ref.
 func NewSoloRefs(ctx context.Context, path mobula.Ref[string], opts ...mobula.Option) SoloHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewSolo, 1, opts)
@@ -1368,7 +1368,7 @@ func NewSoloRefs(ctx context.Context, path mobula.Ref[string], opts ...mobula.Op
 	return SoloHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetSolo returns the handle of the living Solo actor with the name.
+// GetSolo returns the handle of the live Solo actor with the given name.
 func GetSolo(ctx context.Context, name string, opts ...mobula.Option) (SoloHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Solo, name, opts)
 	return SoloHandle{Handle: handle}, err
@@ -1401,7 +1401,7 @@ func (h SoloHandle) PatternRefs(ctx context.Context, n mobula.Ref[int], seed mob
 	return stub.Submit1[[]byte](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Cellar          *stub.Class
 	Closer          *stub.Class
@@ -2911,8 +2911,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AddHasChanged_RunGoGenerate func(int, int) int
 	var _ AddHasChanged_RunGoGenerate = Add

@@ -151,7 +151,7 @@ func WaitRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}]
 // Clock has an endless stream.
 type ClockHandle struct{ mobula.Handle }
 
-// NewClockRemote makes an actor with NewClock and returns its handle at once.
+// NewClockRemote creates an actor with NewClock and returns its handle at once.
 //
 // NewClock returns a Clock.
 func NewClockRemote(ctx context.Context, opts ...mobula.Option) ClockHandle {
@@ -159,7 +159,7 @@ func NewClockRemote(ctx context.Context, opts ...mobula.Option) ClockHandle {
 	return ClockHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetClock returns the handle of the living Clock actor with the name.
+// GetClock returns the handle of the live Clock actor with the given name.
 func GetClock(ctx context.Context, name string, opts ...mobula.Option) (ClockHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Clock, name, opts)
 	return ClockHandle{Handle: handle}, err
@@ -187,7 +187,7 @@ func (h ClockHandle) TicksRefs(ctx context.Context, path mobula.Ref[string], opt
 // Counter counts.
 type CounterHandle struct{ mobula.Handle }
 
-// NewCounterRemote makes an actor with NewCounter and returns its handle at once.
+// NewCounterRemote creates an actor with NewCounter and returns its handle at once.
 //
 // NewCounter returns a Counter that begins at n.
 func NewCounterRemote(ctx context.Context, n int, opts ...mobula.Option) CounterHandle {
@@ -196,15 +196,15 @@ func NewCounterRemote(ctx context.Context, n int, opts ...mobula.Option) Counter
 	return CounterHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewCounterRefs is NewCounterRemote with refs for arguments: the actor is made when all of them are ready.
-// mobula.Val turns a plain value into a ref.
+// NewCounterRefs is NewCounterRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
 func NewCounterRefs(ctx context.Context, n mobula.Ref[int], opts ...mobula.Option) CounterHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewCounter, 1, opts)
 	stub.ArgRef(call, n)
 	return CounterHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetCounter returns the handle of the living Counter actor with the name.
+// GetCounter returns the handle of the live Counter actor with the given name.
 func GetCounter(ctx context.Context, name string, opts ...mobula.Option) (CounterHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Counter, name, opts)
 	return CounterHandle{Handle: handle}, err
@@ -227,7 +227,7 @@ func (h CounterHandle) AddRefs(ctx context.Context, by mobula.Ref[int], opts ...
 	return stub.Submit1[int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Clock       *stub.Class
 	Counter     *stub.Class
@@ -446,8 +446,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AddHasChanged_RunGoGenerate func(context.Context, int, int) int
 	var _ AddHasChanged_RunGoGenerate = Add

@@ -166,7 +166,7 @@ func SquareInRefs(ctx context.Context, g mobula.Ref[mobula.PlacementGroup], x mo
 // Calculator is an actor.
 type CalculatorHandle struct{ mobula.Handle }
 
-// NewCalculatorRemote makes an actor with NewCalculator and returns its handle at once.
+// NewCalculatorRemote creates an actor with NewCalculator and returns its handle at once.
 //
 // NewCalculator returns a calculator whose total is 0.
 func NewCalculatorRemote(ctx context.Context, opts ...mobula.Option) CalculatorHandle {
@@ -174,7 +174,7 @@ func NewCalculatorRemote(ctx context.Context, opts ...mobula.Option) CalculatorH
 	return CalculatorHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetCalculator returns the handle of the living Calculator actor with the name.
+// GetCalculator returns the handle of the live Calculator actor with the given name.
 func GetCalculator(ctx context.Context, name string, opts ...mobula.Option) (CalculatorHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Calculator, name, opts)
 	return CalculatorHandle{Handle: handle}, err
@@ -255,7 +255,7 @@ func (h CalculatorHandle) SquareAllRefs(ctx context.Context, numbers mobula.Ref[
 	return stub.Submit1[[]int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Calculator           *stub.Class
 	Block                *stub.Func
@@ -553,8 +553,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type BlockHasChanged_RunGoGenerate func(context.Context) error
 	var _ BlockHasChanged_RunGoGenerate = Block

@@ -506,8 +506,8 @@ export type Template = Message<"mobula.v1.Template"> & {
   portable: boolean;
 
   /**
-   * A description of the class, for a client that looks up the actor by its name; at most 64 KiB. Each language defines
-   * the format, and the node does not read it.
+   * A description of the class, for a client that looks up the actor by its name; at most 768 KiB. Each language
+   * defines the format, and the node does not read it.
    *
    * @generated from field: bytes description = 11;
    */
