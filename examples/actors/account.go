@@ -9,8 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 )
 
-// Account is an actor: one value that lives in one process, whose methods run one after another in the order in which each caller
-// calls them. That is why nothing here has a lock.
+// Account is an actor, which is one value that stays in one process. Its methods run one at a time, so it needs no
+// lock. The calls of each caller run in the order of their submission.
 //
 //mobula:actor
 type Account struct {
@@ -19,7 +19,7 @@ type Account struct {
 	closed  bool
 }
 
-// NewAccount opens an account. Its error would be that of every call of the actor.
+// NewAccount opens an account. If it returns an error, every call of the actor fails.
 func NewAccount(owner string, balance int64) (*Account, error) {
 	if balance < 0 {
 		return nil, fmt.Errorf("open an account for %s: the balance is %d", owner, balance)
@@ -36,7 +36,7 @@ func (a *Account) Deposit(amount int64) (int64, error) {
 	return a.balance, nil
 }
 
-// Withdraw takes an amount and returns the balance.
+// Withdraw subtracts an amount and returns the balance.
 func (a *Account) Withdraw(amount int64) (int64, error) {
 	switch {
 	case a.closed:
@@ -51,7 +51,7 @@ func (a *Account) Withdraw(amount int64) (int64, error) {
 // Balance returns the balance.
 func (a *Account) Balance() int64 { return a.balance }
 
-// Close closes the account: it keeps its balance and takes part in nothing more.
+// Close closes the account. A closed account keeps its balance, and refuses deposits and withdrawals.
 func (a *Account) Close() { a.closed = true }
 
 // ErrClosed is the error of a closed account. It is registered, so that errors.Is finds it in another process too.
@@ -59,8 +59,8 @@ var ErrClosed = errors.New("the account is closed")
 
 var _ = mobula.RegisterSentinel("bank.ErrClosed", ErrClosed)
 
-// NotEnoughError says that an account holds less than was wanted. It is registered, so that errors.As finds it, with its fields, in
-// another process too.
+// NotEnoughError says that a withdrawal exceeds the balance. It is registered, so that errors.As finds it, with its
+// fields, in another process too.
 type NotEnoughError struct {
 	Owner           string
 	Balance, Wanted int64
@@ -73,8 +73,9 @@ func (e *NotEnoughError) Error() string {
 
 var _ = mobula.RegisterError[*NotEnoughError]("bank.NotEnoughError")
 
-// Transfer moves an amount between two accounts. It is a task that is given the handles of actors, and calls them from wherever it
-// runs; while it waits for them its CPU is released. A transfer that was interrupted must not run a second time: so no retries.
+// Transfer moves an amount between two accounts. It is a task that receives actor handles, which work in any process.
+// The task releases its CPU while it waits for the actors. Retries are off, because an interrupted transfer must not
+// run a second time.
 //
 //mobula:remote max_retries=0
 func Transfer(ctx context.Context, from, to AccountHandle, amount int64) error {
@@ -82,19 +83,19 @@ func Transfer(ctx context.Context, from, to AccountHandle, amount int64) error {
 		return fmt.Errorf("transfer %d: %w", amount, err)
 	}
 	if _, err := to.DepositRemote(ctx, amount).Get(ctx); err != nil {
-		_, back := from.DepositRemote(ctx, amount).Get(ctx)
-		return fmt.Errorf("transfer %d: %w", amount, errors.Join(err, back))
+		_, refundErr := from.DepositRemote(ctx, amount).Get(ctx)
+		return fmt.Errorf("transfer %d: %w", amount, errors.Join(err, refundErr))
 	}
 	return nil
 }
 
-// Total returns what the accounts hold together. Handles may stand anywhere in a value: here in a map.
+// Total returns the sum of all balances. It shows that handles can be part of another value, such as a map.
 //
 //mobula:remote
 func Total(ctx context.Context, accounts map[string]AccountHandle) (int64, error) {
 	balances := make([]mobula.Ref[int64], 0, len(accounts))
 	for _, account := range accounts {
-		balances = append(balances, account.BalanceRemote(ctx)) // all are asked before the first is waited for
+		balances = append(balances, account.BalanceRemote(ctx)) // submits all calls before waiting for any result
 	}
 	var total int64
 	for _, ref := range balances {
@@ -107,8 +108,8 @@ func Total(ctx context.Context, accounts map[string]AccountHandle) (int64, error
 	return total, nil
 }
 
-// StandingOrder transfers an amount whenever a period has passed, until a transfer fails or ctx ends. Ctx is that of the caller, across
-// processes: it ends at the caller's deadline, and when the task is cancelled.
+// StandingOrder transfers an amount at regular intervals, until a transfer fails or ctx is done. The task's ctx is done
+// when the caller's deadline passes or the task is cancelled.
 //
 //mobula:remote max_retries=0
 func StandingOrder(ctx context.Context, from, to AccountHandle, amount int64, every time.Duration) error {
@@ -120,7 +121,7 @@ func StandingOrder(ctx context.Context, from, to AccountHandle, amount int64, ev
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := Transfer(ctx, from, to, amount); err != nil { // a plain call: the stub is for when another process shall do it
+		if err := Transfer(ctx, from, to, amount); err != nil { // a local call; TransferRemote would submit a task
 			return err
 		}
 	}

@@ -1,7 +1,9 @@
-// Actors is a bank: accounts are actors, and transfers are tasks that are given their handles. It shows state that calls share, handles
-// passed on, errors that keep their type across processes, cancellation, deadlines, and what the death of an actor means to its callers.
+// Actors is a small bank, in which accounts are actors and transfers are tasks. It shows actor state, handles as
+// arguments, errors that keep their type across processes, cancellation, deadlines, and calls to a dead actor.
 //
-// Read account.go first, which has what runs remotely; this file calls it.
+//	go run ./examples/actors
+//
+// Read account.go first, which has the actor and the tasks. This file calls them.
 package main
 
 import (
@@ -24,7 +26,7 @@ func main() {
 	}
 }
 
-// run tells the whole story.
+// run opens two accounts, and runs each step of the example.
 func run(ctx context.Context, out io.Writer) error {
 	ctx, stop, err := mobula.Init(ctx)
 	if err != nil {
@@ -32,23 +34,23 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	defer stop()
 	b := &bank{out: out, ann: NewAccountRemote(ctx, "Ann", 100), bob: NewAccountRemote(ctx, "Bob", 50)}
-	for _, chapter := range []func(context.Context) error{b.transfers, b.crowd, b.refusals, b.cancellation, b.death} {
-		if err := chapter(ctx); err != nil {
+	for _, step := range []func(context.Context) error{b.transfers, b.concurrentTransfers, b.typedErrors, b.cancellation, b.deadActor} {
+		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	return b.err
 }
 
-// bank has the accounts of the story.
+// bank has the accounts that all steps use.
 type bank struct {
 	out      io.Writer
-	err      error // the first of out
+	err      error // the first error from writing to out
 	ann, bob AccountHandle
 }
 
-// say prints a line.
-func (b *bank) say(format string, args ...any) {
+// printLine formats and prints a line.
+func (b *bank) printLine(format string, args ...any) {
 	if _, err := fmt.Fprintf(b.out, format+"\n", args...); err != nil && b.err == nil {
 		b.err = err
 	}
@@ -67,12 +69,12 @@ func (b *bank) transfers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.say("30 went from Ann to Bob: Ann has %d, Bob has %d", ann, bob)
+	b.printLine("30 went from Ann to Bob: Ann has %d, Bob has %d", ann, bob)
 	return nil
 }
 
-// crowd runs many transfers at the same time. No money is lost, and none is made.
-func (b *bank) crowd(ctx context.Context) error {
+// concurrentTransfers runs many transfers at the same time. The total of the balances does not change.
+func (b *bank) concurrentTransfers(ctx context.Context) error {
 	const pairs = 50
 	var done []mobula.Ref[struct{}]
 	for range pairs {
@@ -90,21 +92,21 @@ func (b *bank) crowd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.say("after %d more transfers there is %d", len(done), total)
+	b.printLine("after %d more transfers there is %d", len(done), total)
 	return nil
 }
 
-// refusals meets errors that user code returned two processes away: from the actor to the task, and from there to here.
-func (b *bank) refusals(ctx context.Context) error {
+// typedErrors shows that an error keeps its type on the way from the actor through the task to this program.
+func (b *bank) typedErrors(ctx context.Context) error {
 	_, err := TransferRemote(ctx, b.ann, b.bob, 1000).Get(ctx)
-	var short *NotEnoughError
-	if !errors.As(err, &short) {
+	var notEnough *NotEnoughError
+	if !errors.As(err, &notEnough) {
 		return fmt.Errorf("a transfer of 1000: want a NotEnoughError, got %w", err)
 	}
-	b.say("refused: %s has %d and not %d", short.Owner, short.Balance, short.Wanted)
+	b.printLine("refused: %s has %d and not %d", notEnough.Owner, notEnough.Balance, notEnough.Wanted)
 
 	carl := NewAccountRemote(ctx, "Carl", 0)
-	// Only the calls of one caller run in their order, and the transfer is another caller.
+	// Wait for Close. Calls are ordered only for one caller, and the transfer task is another caller.
 	if _, err := carl.CloseRemote(ctx).Get(ctx); err != nil {
 		return err
 	}
@@ -112,11 +114,11 @@ func (b *bank) refusals(ctx context.Context) error {
 	if !errors.Is(err, ErrClosed) {
 		return fmt.Errorf("a transfer to a closed account: want %w, got %w", ErrClosed, err)
 	}
-	b.say("refused: Carl's account is closed")
+	b.printLine("refused: Carl's account is closed")
 	return nil
 }
 
-// cancellation gives up on tasks that would take for ever: by hand, and by a deadline.
+// cancellation stops two tasks that would run forever: the first with Cancel, and the second with a deadline.
 func (b *bank) cancellation(ctx context.Context) error {
 	order := StandingOrderRemote(ctx, b.ann, b.bob, 1, time.Hour)
 	if err := mobula.Cancel(order); err != nil {
@@ -126,21 +128,21 @@ func (b *bank) cancellation(ctx context.Context) error {
 	if !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("a cancelled standing order: want %w, got %w", context.Canceled, err)
 	}
-	b.say("a standing order was cancelled")
+	b.printLine("a standing order was cancelled")
 
-	soon, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+	deadlineCtx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
-	order = StandingOrderRemote(soon, b.ann, b.bob, 1, time.Hour) // the deadline goes with the task
-	_, err = order.Get(ctx)                                       // ctx has none: what ends is the task
+	order = StandingOrderRemote(deadlineCtx, b.ann, b.bob, 1, time.Hour) // the task inherits the deadline
+	_, err = order.Get(ctx)                                              // this ctx has no deadline
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("a standing order with a deadline: want %w, got %w", context.DeadlineExceeded, err)
 	}
-	b.say("a standing order met its deadline")
+	b.printLine("a standing order met its deadline")
 	return nil
 }
 
-// death kills an actor. Every error says what happened and whether the work may have been done.
-func (b *bank) death(ctx context.Context) error {
+// deadActor kills an actor, and then calls it. The error says what happened, and whether the call may have run.
+func (b *bank) deadActor(ctx context.Context) error {
 	if err := mobula.Kill(b.bob); err != nil {
 		return err
 	}
@@ -149,6 +151,6 @@ func (b *bank) death(ctx context.Context) error {
 	if !errors.As(err, &e) || e.Kind != mobula.ActorDied {
 		return fmt.Errorf("a call of a killed actor: want ActorDied, got %w", err)
 	}
-	b.say("Bob's account is gone: %v, and the deposit was %v", e.Kind, e.Execution)
+	b.printLine("Bob's account is gone: %v, and the deposit was %v", e.Kind, e.Execution)
 	return nil
 }

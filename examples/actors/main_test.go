@@ -14,7 +14,7 @@ a standing order met its deadline
 Bob's account is gone: ActorDied, and the deposit was not executed
 `
 
-func TestTheStoryIsTold(t *testing.T) {
+func TestEveryStepPrintsItsResult(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	if err := run(t.Context(), &out); err != nil {

@@ -19,8 +19,8 @@ const _ = stub.V3
 
 // StandingOrderRemote submits StandingOrder as a task and returns at once.
 //
-// StandingOrder transfers an amount whenever a period has passed, until a transfer fails or ctx ends. Ctx is that of the caller, across
-// processes: it ends at the caller's deadline, and when the task is cancelled.
+// StandingOrder transfers an amount at regular intervals, until a transfer fails or ctx is done. The task's ctx is done
+// when the caller's deadline passes or the task is cancelled.
 func StandingOrderRemote(ctx context.Context, from, to AccountHandle, amount int64, every time.Duration, opts ...mobula.Option) mobula.Ref[struct{}] {
 	call := stub.NewCall(ctx, mobulaFuncs.StandingOrder, 4, opts)
 	stub.Arg(call, from)
@@ -43,7 +43,7 @@ func StandingOrderRefs(ctx context.Context, from, to mobula.Ref[AccountHandle], 
 
 // TotalRemote submits Total as a task and returns at once.
 //
-// Total returns what the accounts hold together. Handles may stand anywhere in a value: here in a map.
+// Total returns the sum of all balances. It shows that handles can be part of another value, such as a map.
 func TotalRemote(ctx context.Context, accounts map[string]AccountHandle, opts ...mobula.Option) mobula.Ref[int64] {
 	call := stub.NewCall(ctx, mobulaFuncs.Total, 1, opts)
 	stub.Arg(call, accounts)
@@ -60,8 +60,9 @@ func TotalRefs(ctx context.Context, accounts mobula.Ref[map[string]AccountHandle
 
 // TransferRemote submits Transfer as a task and returns at once.
 //
-// Transfer moves an amount between two accounts. It is a task that is given the handles of actors, and calls them from wherever it
-// runs; while it waits for them its CPU is released. A transfer that was interrupted must not run a second time: so no retries.
+// Transfer moves an amount between two accounts. It is a task that receives actor handles, which work in any process.
+// The task releases its CPU while it waits for the actors. Retries are off, because an interrupted transfer must not
+// run a second time.
 func TransferRemote(ctx context.Context, from, to AccountHandle, amount int64, opts ...mobula.Option) mobula.Ref[struct{}] {
 	call := stub.NewCall(ctx, mobulaFuncs.Transfer, 3, opts)
 	stub.Arg(call, from)
@@ -82,13 +83,13 @@ func TransferRefs(ctx context.Context, from, to mobula.Ref[AccountHandle], amoun
 
 // AccountHandle refers to an actor of type Account, which lives in a process of the cluster.
 //
-// Account is an actor: one value that lives in one process, whose methods run one after another in the order in which each caller
-// calls them. That is why nothing here has a lock.
+// Account is an actor, which is one value that stays in one process. Its methods run one at a time, so it needs no
+// lock. The calls of each caller run in the order of their submission.
 type AccountHandle struct{ mobula.Handle }
 
-// NewAccountRemote makes an actor with NewAccount and returns its handle at once.
+// NewAccountRemote creates an actor with NewAccount and returns its handle at once.
 //
-// NewAccount opens an account. Its error would be that of every call of the actor.
+// NewAccount opens an account. If it returns an error, every call of the actor fails.
 func NewAccountRemote(ctx context.Context, owner string, balance int64, opts ...mobula.Option) AccountHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewAccount, 2, opts)
 	stub.Arg(call, owner)
@@ -96,8 +97,8 @@ func NewAccountRemote(ctx context.Context, owner string, balance int64, opts ...
 	return AccountHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewAccountRefs is NewAccountRemote with refs for arguments: the actor is made when all of them are ready.
-// mobula.Val turns a plain value into a ref.
+// NewAccountRefs is NewAccountRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
 func NewAccountRefs(ctx context.Context, owner mobula.Ref[string], balance mobula.Ref[int64], opts ...mobula.Option) AccountHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewAccount, 2, opts)
 	stub.ArgRef(call, owner)
@@ -105,7 +106,7 @@ func NewAccountRefs(ctx context.Context, owner mobula.Ref[string], balance mobul
 	return AccountHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetAccount returns the handle of the living Account actor with the name.
+// GetAccount returns the handle of the live Account actor with the given name.
 func GetAccount(ctx context.Context, name string, opts ...mobula.Option) (AccountHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Account, name, opts)
 	return AccountHandle{Handle: handle}, err
@@ -121,7 +122,7 @@ func (h AccountHandle) BalanceRemote(ctx context.Context, opts ...mobula.Option)
 
 // CloseRemote calls Close on the actor and returns at once.
 //
-// Close closes the account: it keeps its balance and takes part in nothing more.
+// Close closes the account. A closed account keeps its balance, and refuses deposits and withdrawals.
 func (h AccountHandle) CloseRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}] {
 	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Close, 0, opts)
 	return stub.Submit0(call)
@@ -146,7 +147,7 @@ func (h AccountHandle) DepositRefs(ctx context.Context, amount mobula.Ref[int64]
 
 // WithdrawRemote calls Withdraw on the actor and returns at once.
 //
-// Withdraw takes an amount and returns the balance.
+// Withdraw subtracts an amount and returns the balance.
 func (h AccountHandle) WithdrawRemote(ctx context.Context, amount int64, opts ...mobula.Option) mobula.Ref[int64] {
 	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Withdraw, 1, opts)
 	stub.Arg(call, amount)
@@ -161,7 +162,7 @@ func (h AccountHandle) WithdrawRefs(ctx context.Context, amount mobula.Ref[int64
 	return stub.Submit1[int64](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Account          *stub.Class
 	StandingOrder    *stub.Func
@@ -317,8 +318,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type StandingOrderHasChanged_RunGoGenerate func(context.Context, AccountHandle, AccountHandle, int64, time.Duration) error
 	var _ StandingOrderHasChanged_RunGoGenerate = StandingOrder
@@ -342,17 +342,17 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/actors", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/actors","name":"actors","doc":"Actors is a bank: accounts are actors, and transfers are tasks that are given their handles. It shows state that calls share, handles\npassed on, errors that keep their type across processes, cancellation, deadlines, and what the death of an actor means to its callers.\n\nRead account.go first, which has what runs remotely; this file calls it.","functions":[
-{"name":"StandingOrder","id":"github.com/mobula-dev/mobula/examples/actors.StandingOrder","doc":"StandingOrder transfers an amount whenever a period has passed, until a transfer fails or ctx ends. Ctx is that of the caller, across\nprocesses: it ends at the caller's deadline, and when the task is cancelled.","parameters":[{"name":"from","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"to","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"amount","type":{"kind":"KIND_INT","bits":64}},{"name":"every","type":{"kind":"KIND_DURATION"}}],"options":{"max_retries":"0"},"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
-{"name":"Total","id":"github.com/mobula-dev/mobula/examples/actors.Total","doc":"Total returns what the accounts hold together. Handles may stand anywhere in a value: here in a map.","parameters":[{"name":"accounts","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
-{"name":"Transfer","id":"github.com/mobula-dev/mobula/examples/actors.Transfer","doc":"Transfer moves an amount between two accounts. It is a task that is given the handles of actors, and calls them from wherever it\nruns; while it waits for them its CPU is released. A transfer that was interrupted must not run a second time: so no retries.","parameters":[{"name":"from","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"to","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"options":{"max_retries":"0"},"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}],"actors":[
-{"name":"Account","id":"github.com/mobula-dev/mobula/examples/actors.Account","doc":"Account is an actor: one value that lives in one process, whose methods run one after another in the order in which each caller\ncalls them. That is why nothing here has a lock.","constructors":[
-{"name":"NewAccount","id":"github.com/mobula-dev/mobula/examples/actors.NewAccount","doc":"NewAccount opens an account. Its error would be that of every call of the actor.","parameters":[{"name":"owner","type":{"kind":"KIND_STRING"}},{"name":"balance","type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}],"methods":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/actors","name":"actors","doc":"Actors is a small bank, in which accounts are actors and transfers are tasks. It shows actor state, handles as\narguments, errors that keep their type across processes, cancellation, deadlines, and calls to a dead actor.\n\n\tgo run ./examples/actors\n\nRead account.go first, which has the actor and the tasks. This file calls them.","functions":[
+{"name":"StandingOrder","id":"github.com/mobula-dev/mobula/examples/actors.StandingOrder","doc":"StandingOrder transfers an amount at regular intervals, until a transfer fails or ctx is done. The task's ctx is done\nwhen the caller's deadline passes or the task is cancelled.","parameters":[{"name":"from","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"to","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"amount","type":{"kind":"KIND_INT","bits":64}},{"name":"every","type":{"kind":"KIND_DURATION"}}],"options":{"max_retries":"0"},"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
+{"name":"Total","id":"github.com/mobula-dev/mobula/examples/actors.Total","doc":"Total returns the sum of all balances. It shows that handles can be part of another value, such as a map.","parameters":[{"name":"accounts","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
+{"name":"Transfer","id":"github.com/mobula-dev/mobula/examples/actors.Transfer","doc":"Transfer moves an amount between two accounts. It is a task that receives actor handles, which work in any process.\nThe task releases its CPU while it waits for the actors. Retries are off, because an interrupted transfer must not\nrun a second time.","parameters":[{"name":"from","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"to","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"options":{"max_retries":"0"},"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}],"actors":[
+{"name":"Account","id":"github.com/mobula-dev/mobula/examples/actors.Account","doc":"Account is an actor, which is one value that stays in one process. Its methods run one at a time, so it needs no\nlock. The calls of each caller run in the order of their submission.","constructors":[
+{"name":"NewAccount","id":"github.com/mobula-dev/mobula/examples/actors.NewAccount","doc":"NewAccount opens an account. If it returns an error, every call of the actor fails.","parameters":[{"name":"owner","type":{"kind":"KIND_STRING"}},{"name":"balance","type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}],"methods":[
 {"name":"Balance","id":"github.com/mobula-dev/mobula/examples/actors.Account.Balance","doc":"Balance returns the balance.","results":[{"type":{"kind":"KIND_INT","bits":64}}]},
-{"name":"Close","id":"github.com/mobula-dev/mobula/examples/actors.Account.Close","doc":"Close closes the account: it keeps its balance and takes part in nothing more."},
+{"name":"Close","id":"github.com/mobula-dev/mobula/examples/actors.Account.Close","doc":"Close closes the account. A closed account keeps its balance, and refuses deposits and withdrawals."},
 {"name":"Deposit","id":"github.com/mobula-dev/mobula/examples/actors.Account.Deposit","doc":"Deposit adds an amount and returns the balance.","parameters":[{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
-{"name":"Withdraw","id":"github.com/mobula-dev/mobula/examples/actors.Account.Withdraw","doc":"Withdraw takes an amount and returns the balance.","parameters":[{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}]}],"definitions":[
+{"name":"Withdraw","id":"github.com/mobula-dev/mobula/examples/actors.Account.Withdraw","doc":"Withdraw subtracts an amount and returns the balance.","parameters":[{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}]}],"definitions":[
 {"id":"github.com/mobula-dev/mobula/examples/actors.ErrClosed","name":"ErrClosed","doc":"ErrClosed is the error of a closed account. It is registered, so that errors.Is finds it in another process too.","form":"FORM_ERROR","error":"bank.ErrClosed"},
-{"id":"github.com/mobula-dev/mobula/examples/actors.NotEnoughError","name":"NotEnoughError","doc":"NotEnoughError says that an account holds less than was wanted. It is registered, so that errors.As finds it, with its fields, in\nanother process too.","form":"FORM_ERROR","fields":[{"name":"Owner","type":{"kind":"KIND_STRING"}},{"name":"Balance","type":{"kind":"KIND_INT","bits":64}},{"name":"Wanted","type":{"kind":"KIND_INT","bits":64}}],"error":"bank.NotEnoughError"}]}
+{"id":"github.com/mobula-dev/mobula/examples/actors.NotEnoughError","name":"NotEnoughError","doc":"NotEnoughError says that a withdrawal exceeds the balance. It is registered, so that errors.As finds it, with its\nfields, in another process too.","form":"FORM_ERROR","fields":[{"name":"Owner","type":{"kind":"KIND_STRING"}},{"name":"Balance","type":{"kind":"KIND_INT","bits":64}},{"name":"Wanted","type":{"kind":"KIND_INT","bits":64}}],"error":"bank.NotEnoughError"}]}
 `)
 }

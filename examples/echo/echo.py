@@ -1,4 +1,7 @@
-"""The classic first example: two remote functions, of which the second takes the result of the first."""
+"""Calls two remote functions, and passes the result of the first to the second.
+
+Run it with `python examples/echo/echo.py`.
+"""
 
 import mobula
 

@@ -1,4 +1,5 @@
-// The classic first example: two remote functions, of which the second takes the result of the first.
+// Calls two remote functions, and passes the result of the first to the second. Run it in this directory with `npm
+// install && npm run build && npm start`.
 import * as mobula from "mobula";
 
 const echo = mobula.remote("echo", (text: string) => text);

@@ -1,4 +1,6 @@
-// Echo is the classic first example: two remote functions, of which the second takes the result of the first. echo.py and echo.ts do the same.
+// Echo calls two remote functions, and passes the result of the first to the second. echo.py and echo.ts do the same.
+//
+//	go run ./examples/echo
 package main
 
 import (

@@ -50,7 +50,7 @@ func OhceRefs(ctx context.Context, text mobula.Ref[string], opts ...mobula.Optio
 	return stub.Submit1[string](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Echo *stub.Func
 	Ohce *stub.Func
@@ -93,8 +93,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type EchoHasChanged_RunGoGenerate func(string) string
 	var _ EchoHasChanged_RunGoGenerate = Echo
@@ -106,7 +105,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/echo", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/echo","name":"echo","doc":"Echo is the classic first example: two remote functions, of which the second takes the result of the first. echo.py and echo.ts do the same.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/echo","name":"echo","doc":"Echo calls two remote functions, and passes the result of the first to the second. echo.py and echo.ts do the same.\n\n\tgo run ./examples/echo","functions":[
 {"name":"Echo","id":"github.com/mobula-dev/mobula/examples/echo.Echo","doc":"Echo returns its argument.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}]},
 {"name":"Ohce","id":"github.com/mobula-dev/mobula/examples/echo.Ohce","doc":"Ohce returns its argument reversed.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}]}]}
 `)

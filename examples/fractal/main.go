@@ -1,4 +1,5 @@
-// Fractal is the Go part of a web server in TypeScript: it draws pieces of the Mandelbrot set. web/server.ts calls it, by the stubs in web/fractal.ts.
+// Fractal has the Go task of a TypeScript web server. The task draws a strip of the Mandelbrot set. web/server.ts calls
+// it through the stubs in web/fractal.ts. README.md says how to run the server.
 package main
 
 import (
@@ -13,23 +14,24 @@ import (
 
 // View is the part of the plane that a picture shows.
 type View struct {
-	// X and Y are its middle.
+	// X and Y are the coordinates of its centre.
 	X, Y float64
-	// Width is how much of the plane it is wide.
+	// Width is its width in the units of the plane.
 	Width float64
 	// Columns and Rows are its size in pixels.
 	Columns, Rows int
 }
 
-// steps is after how many a point counts as one of the set.
-const steps = 400
+// iterationsMax is the number of iterations after which a point that has not escaped counts as part of the set.
+const iterationsMax = 400
 
-// sizeMax is the most pixels that a picture may be wide or high.
+// sizeMax is the maximum width and height of a picture in pixels.
 const sizeMax = 4096
 
-var errSize = errors.New("a picture is 1 to 4096 pixels wide and high, and shows a part of the plane that has a width")
+var errSize = errors.New("a picture must be 1 to 4096 pixels wide and high, and its view must have a positive width")
 
-// Draw returns rows of a picture from one up to another, a byte for each pixel: 0 is a point of the set, and others are lighter the sooner they leave.
+// Draw returns the rows in the range [from, to) of a picture, with one byte for each pixel. Points of the set are 0.
+// Other points are lighter the sooner they escape.
 //
 //mobula:remote
 func Draw(ctx context.Context, view View, from, to int) ([]byte, error) {
@@ -51,12 +53,12 @@ func Draw(ctx context.Context, view View, from, to int) ([]byte, error) {
 	return pixels, nil
 }
 
-// shade is the pixel of a point.
+// shade returns the grey level of a point.
 func shade(c complex128) byte {
 	z := complex(0, 0)
-	for n := range steps {
+	for n := range iterationsMax {
 		if real(z)*real(z)+imag(z)*imag(z) > 4 {
-			return byte(255 - 200*math.Sqrt(float64(n)/steps))
+			return byte(255 - 200*math.Sqrt(float64(n)/iterationsMax))
 		}
 		z = z*z + c
 	}

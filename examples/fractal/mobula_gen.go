@@ -18,7 +18,8 @@ const _ = stub.V3
 
 // DrawRemote submits Draw as a task and returns at once.
 //
-// Draw returns rows of a picture from one up to another, a byte for each pixel: 0 is a point of the set, and others are lighter the sooner they leave.
+// Draw returns the rows in the range [from, to) of a picture, with one byte for each pixel. Points of the set are 0.
+// Other points are lighter the sooner they escape.
 func DrawRemote(ctx context.Context, view View, from, to int, opts ...mobula.Option) mobula.Ref[[]byte] {
 	call := stub.NewCall(ctx, mobulaFuncs.Draw, 3, opts)
 	stub.Arg(call, view)
@@ -37,7 +38,7 @@ func DrawRefs(ctx context.Context, view mobula.Ref[View], from, to mobula.Ref[in
 	return stub.Submit1[[]byte](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Draw *stub.Func
 }
@@ -68,8 +69,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type DrawHasChanged_RunGoGenerate func(context.Context, View, int, int) ([]byte, error)
 	var _ DrawHasChanged_RunGoGenerate = Draw
@@ -90,8 +90,8 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/fractal", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/fractal","name":"fractal","doc":"Fractal is the Go part of a web server in TypeScript: it draws pieces of the Mandelbrot set. web/server.ts calls it, by the stubs in web/fractal.ts.","functions":[
-{"name":"Draw","id":"github.com/mobula-dev/mobula/examples/fractal.Draw","doc":"Draw returns rows of a picture from one up to another, a byte for each pixel: 0 is a point of the set, and others are lighter the sooner they leave.","parameters":[{"name":"view","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/fractal.View"}},{"name":"from","type":{"kind":"KIND_INT","bits":64}},{"name":"to","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"definitions":[
-{"id":"github.com/mobula-dev/mobula/examples/fractal.View","name":"View","doc":"View is the part of the plane that a picture shows.","form":"FORM_STRUCTURE","fields":[{"name":"X","type":{"kind":"KIND_FLOAT","bits":64},"doc":"X and Y are its middle."},{"name":"Y","type":{"kind":"KIND_FLOAT","bits":64},"doc":"X and Y are its middle."},{"name":"Width","type":{"kind":"KIND_FLOAT","bits":64},"doc":"Width is how much of the plane it is wide."},{"name":"Columns","type":{"kind":"KIND_INT","bits":64},"doc":"Columns and Rows are its size in pixels."},{"name":"Rows","type":{"kind":"KIND_INT","bits":64},"doc":"Columns and Rows are its size in pixels."}]}]}
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/fractal","name":"fractal","doc":"Fractal has the Go task of a TypeScript web server. The task draws a strip of the Mandelbrot set. web/server.ts calls\nit through the stubs in web/fractal.ts. README.md says how to run the server.","functions":[
+{"name":"Draw","id":"github.com/mobula-dev/mobula/examples/fractal.Draw","doc":"Draw returns the rows in the range [from, to) of a picture, with one byte for each pixel. Points of the set are 0.\nOther points are lighter the sooner they escape.","parameters":[{"name":"view","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/fractal.View"}},{"name":"from","type":{"kind":"KIND_INT","bits":64}},{"name":"to","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/examples/fractal.View","name":"View","doc":"View is the part of the plane that a picture shows.","form":"FORM_STRUCTURE","fields":[{"name":"X","type":{"kind":"KIND_FLOAT","bits":64},"doc":"X and Y are the coordinates of its centre."},{"name":"Y","type":{"kind":"KIND_FLOAT","bits":64},"doc":"X and Y are the coordinates of its centre."},{"name":"Width","type":{"kind":"KIND_FLOAT","bits":64},"doc":"Width is its width in the units of the plane."},{"name":"Columns","type":{"kind":"KIND_INT","bits":64},"doc":"Columns and Rows are its size in pixels."},{"name":"Rows","type":{"kind":"KIND_INT","bits":64},"doc":"Columns and Rows are its size in pixels."}]}]}
 `)
 }

@@ -1,4 +1,7 @@
-"""Gradient descent with JAX: tasks compute the gradients of their shards, and the driver averages them. It needs the package jax."""
+"""Gradient descent with JAX: tasks compute the gradients of their shards, and the driver averages them.
+
+Run it with `python examples/frameworks/jax_tasks.py`. It needs jax.
+"""
 
 import jax
 import jax.numpy as jnp

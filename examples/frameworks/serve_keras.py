@@ -1,4 +1,8 @@
-"""A Keras model behind HTTP. It needs the packages keras and requests, and the backend that KERAS_BACKEND names (by default tensorflow)."""
+"""Serves a Keras model over HTTP, and batches concurrent requests.
+
+Run it with `python examples/frameworks/serve_keras.py`. It needs Mobula's `serve` extra, keras, requests, and the
+backend that KERAS_BACKEND names (by default tensorflow).
+"""
 
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -31,7 +35,7 @@ model.fit(points, (points.sum(axis=1) > 0).astype(np.float32), epochs=3, verbose
 
 with tempfile.TemporaryDirectory() as directory, ThreadPoolExecutor(8) as clients:
     model.save(f"{directory}/model.keras")
-    url = serve.start(http_options={"port": 0}).root_url  # any free port; without this line, 8000
+    url = serve.start(http_options={"port": 0}).root_url  # picks a free port; the default is 8000
     serve.run(Classifier.bind(f"{directory}/model.keras"))
     answers = list(clients.map(lambda point: requests.post(url, json=point).json()["probability"], points[:32].tolist()))
     serve.shutdown()

@@ -52,7 +52,7 @@ func SquareRefs(ctx context.Context, x mobula.Ref[int], opts ...mobula.Option) m
 	return stub.Submit1[int](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Add    *stub.Func
 	Square *stub.Func
@@ -96,8 +96,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type AddHasChanged_RunGoGenerate func(int, int) int
 	var _ AddHasChanged_RunGoGenerate = Add

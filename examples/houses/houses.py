@@ -1,4 +1,7 @@
-"""An asynchronous parameter server learns house prices from sales.csv, which is generated."""
+"""Trains a model of house prices with an asynchronous parameter server, on the synthetic data in sales.csv.
+
+Run it with `python examples/houses/houses.py`. It needs numpy.
+"""
 
 from pathlib import Path
 
@@ -7,7 +10,7 @@ import numpy as np
 import mobula
 
 WORKERS, STEPS, RATE = 4, 500, 0.01
-HELD_BACK = 160  # sales that are not learnt from, to measure the error on
+TEST_SIZE = 160  # the number of sales that are left out of training, to measure the error
 
 
 @mobula.remote
@@ -18,7 +21,7 @@ class ParameterServer:
         self.weights = np.zeros(size)
 
     def push(self, gradient: np.ndarray) -> np.ndarray:
-        """Applies a gradient, which may be of older weights, and returns the new ones."""
+        """Applies a gradient, which may have been computed from older weights, and returns the new weights."""
         self.weights -= RATE * gradient
         return self.weights
 
@@ -37,7 +40,10 @@ def learn(server: mobula.ActorHandle, features: np.ndarray, prices: np.ndarray) 
 
 
 def read_sales() -> tuple[np.ndarray, np.ndarray]:
-    """Returns features and prices. The first feature is 1, and the others have mean 0 and deviation 1, so that one rate suits all."""
+    """Returns the features and the prices.
+
+    The first feature is always 1. The others are standardized, so that one learning rate suits all weights.
+    """
     table = np.loadtxt(Path(__file__).with_name("sales.csv"), delimiter=",", skiprows=1)
     columns = table[:, :-1]
     return np.column_stack([np.ones(len(table)), (columns - columns.mean(0)) / columns.std(0)]), table[:, -1]
@@ -46,9 +52,9 @@ def read_sales() -> tuple[np.ndarray, np.ndarray]:
 def main() -> None:
     features, prices = read_sales()
     server = ParameterServer.remote(features.shape[1])
-    parts = np.array_split(np.arange(HELD_BACK, len(prices)), WORKERS)
+    parts = np.array_split(np.arange(TEST_SIZE, len(prices)), WORKERS)
     mobula.get([learn.remote(server, features[part], prices[part]) for part in parts])
-    errors = features[:HELD_BACK] @ mobula.get(server.pull.remote()) - prices[:HELD_BACK]
+    errors = features[:TEST_SIZE] @ mobula.get(server.pull.remote()) - prices[:TEST_SIZE]
     print(f"mean error on unseen sales: {np.abs(errors).mean():.0f}")
 
 

@@ -1,4 +1,5 @@
-// An asynchronous parameter server learns house prices from sales.csv, which is generated.
+// Trains a model of house prices with an asynchronous parameter server, on the synthetic data in sales.csv. Run it in
+// this directory with `npm install && npx tsc && node houses.js`.
 
 import { readFileSync } from "node:fs";
 import * as mobula from "mobula";
@@ -6,7 +7,7 @@ import * as mobula from "mobula";
 const WORKERS = 4;
 const STEPS = 500;
 const RATE = 0.01;
-const HELD_BACK = 160; // sales that are not learnt from, to measure the error on
+const TEST_SIZE = 160; // the number of sales that are left out of training, to measure the error
 
 interface Sale {
   features: number[];
@@ -14,7 +15,7 @@ interface Sale {
 }
 
 const mean = (values: number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
-const miss = (sale: Sale, weights: number[]) => weights.reduce((sum, weight, i) => sum + weight * sale.features[i], 0) - sale.price;
+const residual = (sale: Sale, weights: number[]) => weights.reduce((sum, weight, i) => sum + weight * sale.features[i], 0) - sale.price;
 
 /** Keeps the weights of a linear model. */
 const ParameterServer = mobula.actor(
@@ -26,7 +27,7 @@ const ParameterServer = mobula.actor(
       this.#weights = new Array(size).fill(0);
     }
 
-    /** Applies a gradient, which may be of older weights, and returns the new ones. */
+    /** Applies a gradient, which may have been computed from older weights, and returns the new weights. */
     push(gradient: number[]): number[] {
       this.#weights = this.#weights.map((weight, i) => weight - RATE * gradient[i]);
       return this.#weights;
@@ -42,13 +43,13 @@ const ParameterServer = mobula.actor(
 const learn = mobula.remote("learn", async (server: ReturnType<typeof ParameterServer.remote>, sales: Sale[]) => {
   let weights = await mobula.get(server.pull.remote());
   for (let step = 0; step < STEPS; step++) {
-    const misses = sales.map((sale) => miss(sale, weights));
-    const gradient = weights.map((_, i) => mean(sales.map((sale, row) => sale.features[i] * misses[row])));
+    const residuals = sales.map((sale) => residual(sale, weights));
+    const gradient = weights.map((_, i) => mean(sales.map((sale, row) => sale.features[i] * residuals[row])));
     weights = await mobula.get(server.push.remote(gradient));
   }
 });
 
-/** The first feature is 1, and the others have mean 0 and deviation 1, so that one rate suits all. */
+/** The first feature is always 1. The others are standardized, so that one learning rate suits all weights. */
 function readSales(): Sale[] {
   const [, ...lines] = readFileSync(new URL("sales.csv", import.meta.url), "utf8").trim().split("\n");
   const rows = lines.map((line) => line.split(",").map(Number));
@@ -60,9 +61,9 @@ function readSales(): Sale[] {
 await mobula.init();
 
 const sales = readSales();
-const unseen = sales.splice(0, HELD_BACK);
+const unseen = sales.splice(0, TEST_SIZE);
 const server = ParameterServer.remote(sales[0].features.length);
 const size = sales.length / WORKERS;
 await mobula.get(Array.from({ length: WORKERS }, (_, i) => learn.remote(server, sales.slice(i * size, (i + 1) * size))));
 const weights = await mobula.get(server.pull.remote());
-console.log(`mean error on unseen sales: ${mean(unseen.map((sale) => Math.abs(miss(sale, weights)))).toFixed(0)}`);
+console.log(`mean error on unseen sales: ${mean(unseen.map((sale) => Math.abs(residual(sale, weights)))).toFixed(0)}`);

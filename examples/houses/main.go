@@ -1,4 +1,6 @@
-// Houses has an asynchronous parameter server learn house prices from sales.csv, which is generated.
+// Houses trains a model of house prices with an asynchronous parameter server, on the synthetic data in sales.csv.
+//
+//	go run ./examples/houses
 package main
 
 import (
@@ -17,7 +19,7 @@ const (
 	workers  = 4
 	steps    = 500
 	rate     = 0.01
-	heldBack = 160 // sales that are not learnt from, to measure the error on
+	testSize = 160 // the number of sales that are left out of training, to measure the error
 )
 
 // ParameterServer keeps the weights of a linear model.
@@ -32,7 +34,7 @@ func NewParameterServer(size int) *ParameterServer {
 	return &ParameterServer{weights: make([]float64, size)}
 }
 
-// Push applies a gradient, which may be of older weights, and returns the new ones.
+// Push applies a gradient, which may have been computed from older weights, and returns the new weights.
 func (s *ParameterServer) Push(gradient []float64) []float64 {
 	for i, slope := range gradient {
 		s.weights[i] -= rate * slope
@@ -51,9 +53,9 @@ func Learn(ctx context.Context, server ParameterServerHandle, sales []Sale) erro
 	for step := 0; step < steps && err == nil; step++ {
 		gradient := make([]float64, len(weights))
 		for _, sale := range sales {
-			miss := sale.miss(weights)
+			residual := sale.residual(weights)
 			for i, feature := range sale.Features {
-				gradient[i] += feature * miss / float64(len(sales))
+				gradient[i] += feature * residual / float64(len(sales))
 			}
 		}
 		weights, err = server.PushRemote(ctx, gradient).Get(ctx)
@@ -80,7 +82,7 @@ func run(ctx context.Context) error {
 
 	server := NewParameterServerRemote(ctx, len(sales[0].Features))
 	var learning []mobula.Ref[struct{}]
-	for part := range slices.Chunk(sales[heldBack:], (len(sales)-heldBack)/workers) {
+	for part := range slices.Chunk(sales[testSize:], (len(sales)-testSize)/workers) {
 		learning = append(learning, LearnRemote(ctx, server, part))
 	}
 	for _, ref := range learning {
@@ -93,9 +95,9 @@ func run(ctx context.Context) error {
 		return err
 	}
 	var total float64
-	for _, sale := range sales[:heldBack] {
-		total += math.Abs(sale.miss(weights))
+	for _, sale := range sales[:testSize] {
+		total += math.Abs(sale.residual(weights))
 	}
-	fmt.Printf("mean error on unseen sales: %.0f\n", total/heldBack)
+	fmt.Printf("mean error on unseen sales: %.0f\n", total/testSize)
 	return nil
 }

@@ -40,7 +40,7 @@ func LearnRefs(ctx context.Context, server mobula.Ref[ParameterServerHandle], sa
 // ParameterServer keeps the weights of a linear model.
 type ParameterServerHandle struct{ mobula.Handle }
 
-// NewParameterServerRemote makes an actor with NewParameterServer and returns its handle at once.
+// NewParameterServerRemote creates an actor with NewParameterServer and returns its handle at once.
 //
 // NewParameterServer returns a server whose weights are zero.
 func NewParameterServerRemote(ctx context.Context, size int, opts ...mobula.Option) ParameterServerHandle {
@@ -49,15 +49,15 @@ func NewParameterServerRemote(ctx context.Context, size int, opts ...mobula.Opti
 	return ParameterServerHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewParameterServerRefs is NewParameterServerRemote with refs for arguments: the actor is made when all of
-// them are ready. mobula.Val turns a plain value into a ref.
+// NewParameterServerRefs is NewParameterServerRemote with refs for arguments: the actor is created when all
+// of them are ready. mobula.Val turns a plain value into a ref.
 func NewParameterServerRefs(ctx context.Context, size mobula.Ref[int], opts ...mobula.Option) ParameterServerHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewParameterServer, 1, opts)
 	stub.ArgRef(call, size)
 	return ParameterServerHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetParameterServer returns the handle of the living ParameterServer actor with the name.
+// GetParameterServer returns the handle of the live ParameterServer actor with the given name.
 func GetParameterServer(ctx context.Context, name string, opts ...mobula.Option) (ParameterServerHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.ParameterServer, name, opts)
 	return ParameterServerHandle{Handle: handle}, err
@@ -73,7 +73,7 @@ func (h ParameterServerHandle) PullRemote(ctx context.Context, opts ...mobula.Op
 
 // PushRemote calls Push on the actor and returns at once.
 //
-// Push applies a gradient, which may be of older weights, and returns the new ones.
+// Push applies a gradient, which may have been computed from older weights, and returns the new weights.
 func (h ParameterServerHandle) PushRemote(ctx context.Context, gradient []float64, opts ...mobula.Option) mobula.Ref[[]float64] {
 	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.ParameterServer_Push, 1, opts)
 	stub.Arg(call, gradient)
@@ -88,7 +88,7 @@ func (h ParameterServerHandle) PushRefs(ctx context.Context, gradient mobula.Ref
 	return stub.Submit1[[]float64](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	ParameterServer      *stub.Class
 	Learn                *stub.Func
@@ -165,8 +165,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type LearnHasChanged_RunGoGenerate func(context.Context, ParameterServerHandle, []Sale) error
 	var _ LearnHasChanged_RunGoGenerate = Learn
@@ -190,12 +189,12 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/houses", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/houses","name":"houses","doc":"Houses has an asynchronous parameter server learn house prices from sales.csv, which is generated.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/houses","name":"houses","doc":"Houses trains a model of house prices with an asynchronous parameter server, on the synthetic data in sales.csv.\n\n\tgo run ./examples/houses","functions":[
 {"name":"Learn","id":"github.com/mobula-dev/mobula/examples/houses.Learn","doc":"Learn pushes gradients of the squared error on a part of the sales. It never waits for other workers.","parameters":[{"name":"server","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer"}},{"name":"sales","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/houses.Sale"}}}]}],"actors":[
 {"name":"ParameterServer","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer","doc":"ParameterServer keeps the weights of a linear model.","constructors":[
 {"name":"NewParameterServer","id":"github.com/mobula-dev/mobula/examples/houses.NewParameterServer","doc":"NewParameterServer returns a server whose weights are zero.","parameters":[{"name":"size","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
 {"name":"Pull","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer.Pull","doc":"Pull returns the weights.","results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]},
-{"name":"Push","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer.Push","doc":"Push applies a gradient, which may be of older weights, and returns the new ones.","parameters":[{"name":"gradient","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]}]}],"definitions":[
-{"id":"github.com/mobula-dev/mobula/examples/houses.Sale","name":"Sale","doc":"Sale is a house and what was paid for it.","form":"FORM_STRUCTURE","fields":[{"name":"Features","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1},"doc":"Features begin with 1. The others have mean 0 and deviation 1 over all sales, so that one rate suits all."},{"name":"Price","type":{"kind":"KIND_FLOAT","bits":64}}]}]}
+{"name":"Push","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer.Push","doc":"Push applies a gradient, which may have been computed from older weights, and returns the new weights.","parameters":[{"name":"gradient","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/examples/houses.Sale","name":"Sale","doc":"Sale has the features of a house and its price.","form":"FORM_STRUCTURE","fields":[{"name":"Features","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1},"doc":"Features starts with the constant 1. The other features are standardized over all sales, so that one learning\nrate suits all weights."},{"name":"Price","type":{"kind":"KIND_FLOAT","bits":64}}]}]}
 `)
 }

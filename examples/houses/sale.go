@@ -11,15 +11,16 @@ import (
 //go:embed sales.csv
 var table string
 
-// Sale is a house and what was paid for it.
+// Sale has the features of a house and its price.
 type Sale struct {
-	// Features begin with 1. The others have mean 0 and deviation 1 over all sales, so that one rate suits all.
+	// Features starts with the constant 1. The other features are standardized over all sales, so that one learning
+	// rate suits all weights.
 	Features []float64
 	Price    float64
 }
 
-// miss returns by how much a linear model overestimates the price.
-func (s Sale) miss(weights []float64) float64 {
+// residual returns by how much a linear model overestimates the price.
+func (s Sale) residual(weights []float64) float64 {
 	var estimate float64
 	for i, feature := range s.Features {
 		estimate += weights[i] * feature
@@ -48,7 +49,7 @@ func readSales() ([]Sale, error) {
 	return sales, nil
 }
 
-// standardize gives feature i the mean 0 and the deviation 1.
+// standardize scales feature i to a mean of 0 and a standard deviation of 1.
 func standardize(sales []Sale, i int) {
 	var mean, squares float64
 	for _, sale := range sales {

@@ -1,6 +1,8 @@
-"""Batch inference: a folder of images goes through a model in two actors, and the predictions are written as Parquet and then judged.
+"""Batch inference: two actors classify a folder of images, and the predictions are saved as Parquet and scored.
 
-The images are generated: noisy stripes, in a folder for each direction.
+The program generates the images. They show noisy stripes, and there is one folder for each direction.
+
+Run it with `python examples/libraries/data_batch_inference.py`. It needs Mobula's `data` extra.
 """
 
 import tempfile
@@ -25,13 +27,13 @@ def draw_images(folder, count):
 
 
 class Classifier:
-    """Each actor makes one, so this is where a real model would load its weights."""
+    """Each actor creates one instance, so a real model would load its weights in the constructor."""
 
     def __init__(self):
         self.labels = np.array(["horizontal", "vertical"])
 
     def __call__(self, batch):
-        """Adds a prediction for each image: stripes run across the axis along which it changes most."""
+        """Adds a prediction for each image. Stripes are perpendicular to the axis along which pixels change most."""
         images = batch.pop("image") / 255
         changes = [np.abs(np.diff(images, axis=axis)).mean(axis=(1, 2)) for axis in (1, 2)]
         return {**batch, "prediction": self.labels[np.argmax(changes, axis=0)]}
@@ -46,7 +48,7 @@ with tempfile.TemporaryDirectory() as scratch:
     predictions.write_parquet(outputs)
     predictions.explain()
 
-    judged = data.read_parquet(outputs).with_column("right", col("prediction") == col("label"))
-    scores = judged.groupby("label").sum("right").take_all()
+    checked = data.read_parquet(outputs).with_column("right", col("prediction") == col("label"))
+    scores = checked.groupby("label").sum("right").take_all()
     print(scores)
     assert scores == [{"label": "horizontal", "sum(right)": 100}, {"label": "vertical", "sum(right)": 100}]

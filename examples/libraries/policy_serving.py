@@ -1,4 +1,9 @@
-"""A policy served inside a program: an actor answers batches of states for tasks that simulate, and is given better policies as they are learnt."""
+"""Serves a policy from an actor while the policy is being trained.
+
+Simulation tasks send batches of states to the actor. The driver updates the actor's policy after each iteration.
+
+Run it with `python examples/libraries/policy_serving.py`. It needs Mobula's `rl` extra.
+"""
 
 import gymnasium
 import numpy as np
@@ -11,10 +16,10 @@ CARTS, STEPS = 16, 150
 
 @mobula.remote
 class PolicyServer:
-    """Has the newest policy."""
+    """Computes actions with the latest policy."""
 
     def update(self, policy: rl.Policy) -> None:
-        """Answers with this policy from now on."""
+        """Replaces the policy."""
         self.policy = policy
 
     def act(self, states: np.ndarray) -> np.ndarray:
@@ -24,7 +29,7 @@ class PolicyServer:
 
 @mobula.remote
 def drive(server: mobula.ActorHandle, seed: int) -> int:
-    """Drives carts as the server says, and returns how often a pole fell."""
+    """Simulates carts with the server's actions, and returns how often a pole fell."""
     carts = gymnasium.make_vec("CartPole-v1", CARTS)
     states, falls = carts.reset(seed=seed)[0], 0
     for _ in range(STEPS):
@@ -40,7 +45,7 @@ def main() -> None:
     for _ in range(50):
         mobula.get(server.update.remote(algorithm.get_policy()))
         driving = [drive.remote(server, seed) for seed in range(2)]
-        algorithm.train()  # while they drive
+        algorithm.train()  # runs at the same time as the simulation tasks
         falls = sum(mobula.get(driving))
         print(f"policy {algorithm.iteration}: {falls} poles fell")
         if falls == 0:

@@ -1,4 +1,7 @@
-"""Two models behind one FastAPI ingress: the first finds the language of a review, the second judges it."""
+"""Serves two models with one FastAPI ingress. One detects the language of a review, and the other scores it.
+
+Run it with `python examples/libraries/serve_composition.py`. It needs Mobula's `serve` extra, fastapi and requests.
+"""
 
 import requests
 from fastapi import FastAPI
@@ -36,7 +39,7 @@ class Reviews:
         return {"language": await language, "score": await score}
 
 
-url = serve.start(http_options={"port": 0}).root_url  # any free port; without this line, 8000
+url = serve.start(http_options={"port": 0}).root_url  # picks a free port; the default is 8000
 serve.run(Reviews.bind(detect.bind(), Sentiment.bind({"en": {"gift": 1}, "de": {"gift": -1}})))
 
 answers = [requests.get(f"{url}/review", params={"text": text}).json() for text in ("What a gift", "Das ist Gift")]

@@ -1,4 +1,7 @@
-"""A scikit-learn model behind HTTP. Requests that arrive together are predicted together."""
+"""Serves a scikit-learn model over HTTP, and batches concurrent requests.
+
+Run it with `python examples/libraries/serve_sklearn.py`. It needs Mobula's `serve` extra, scikit-learn and requests.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -25,7 +28,7 @@ class Classifier:
 iris = load_iris()
 model = DecisionTreeClassifier(random_state=0).fit(iris.data, iris.target)
 
-url = serve.start(http_options={"port": 0}).root_url  # any free port; without this line, 8000
+url = serve.start(http_options={"port": 0}).root_url  # picks a free port; the default is 8000
 serve.run(Classifier.bind(model, iris.target_names), route_prefix="/iris")
 
 with ThreadPoolExecutor(16) as clients:

@@ -1,6 +1,9 @@
-"""A simulator as an actor: it keeps its state between calls, so a program can step it from outside or have it play whole episodes.
+"""Runs a simulator as an actor, which keeps its state between calls. A call runs one step or a whole episode.
 
-Two simulators search for a linear policy that balances CartPole. Episodes differ in length, so each is given the next policy when it is free.
+Two simulators search for a linear policy that balances CartPole. Episodes differ in length, so an ActorPool gives the
+next policy to the first simulator that is free.
+
+Run it with `python examples/libraries/simulator.py`. It needs gymnasium and numpy.
 """
 
 import gymnasium

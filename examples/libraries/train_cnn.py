@@ -1,4 +1,9 @@
-"""Two workers train a small convolutional network on scikit-learn's 1,797 handwritten digits. The best checkpoint is then tested."""
+"""Trains a small convolutional network on two workers, and then tests the best checkpoint.
+
+The data are scikit-learn's 1,797 handwritten digits.
+
+Run it with `python examples/libraries/train_cnn.py`. It needs Mobula's `train` extra, torch and scikit-learn.
+"""
 
 import tempfile
 from pathlib import Path
@@ -20,7 +25,7 @@ def network():
 
 
 def accuracy(model, pictures, labels):
-    """Returns the share of pictures that the model reads correctly."""
+    """Returns the fraction of the pictures that the model classifies correctly."""
     with torch.no_grad():
         return (model(pictures).argmax(1) == labels).float().mean().item()
 
@@ -28,8 +33,8 @@ def accuracy(model, pictures, labels):
 def train_func(config):
     """Runs on each worker."""
     torch.manual_seed(0)
-    plain = network()
-    model = prepare_model(plain)
+    unwrapped = network()
+    model = prepare_model(unwrapped)
     loader = prepare_data_loader(DataLoader(TensorDataset(*config["train"]), batch_size=32, shuffle=True))
     optimizer = torch.optim.Adam(model.parameters(), lr=0.01)
     for epoch in range(6):
@@ -39,8 +44,8 @@ def train_func(config):
             nn.functional.cross_entropy(model(pictures), labels).backward()
             optimizer.step()
         with tempfile.TemporaryDirectory() as directory:
-            torch.save(plain.state_dict(), Path(directory, "model.pt"))
-            train.report({"accuracy": accuracy(plain, *config["validation"])}, train.Checkpoint.from_directory(directory))
+            torch.save(unwrapped.state_dict(), Path(directory, "model.pt"))
+            train.report({"accuracy": accuracy(unwrapped, *config["validation"])}, train.Checkpoint.from_directory(directory))
 
 
 digits = load_digits()
@@ -57,6 +62,6 @@ result = TorchTrainer(
 
 best = network()
 best.load_state_dict(torch.load(Path(result.get_best_checkpoint("accuracy", "max"), "model.pt")))
-tested = accuracy(best, *data[order[1500:]])
-print(f"{tested:.1%} of the unseen digits are read correctly; the run is in {result.path}")
-assert tested > 0.9
+test_accuracy = accuracy(best, *data[order[1500:]])
+print(f"{test_accuracy:.1%} of the unseen digits are read correctly; the run is in {result.path}")
+assert test_accuracy > 0.9

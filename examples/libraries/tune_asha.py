@@ -1,4 +1,7 @@
-"""ASHA on a small network that reads handwritten digits: most of 24 trials are stopped after two epochs. It needs scikit-learn."""
+"""Tunes a small classifier of handwritten digits with ASHA, which stops most of the 24 trials early.
+
+Run it with `python examples/libraries/tune_asha.py`. It needs Mobula's `tune` extra and scikit-learn.
+"""
 
 from sklearn.datasets import load_digits
 from sklearn.model_selection import train_test_split
@@ -10,7 +13,7 @@ EPOCHS = 18
 
 
 def train(config, data):
-    """Trains for as long as the scheduler lets it."""
+    """Trains until the scheduler stops the trial."""
     images, test_images, labels, test_labels = data
     network = MLPClassifier([config["width"]], config["activation"], learning_rate_init=config["lr"], alpha=config["decay"], random_state=0)
     while True:

@@ -1,4 +1,7 @@
-"""A grid over learning rates: one is too timid, one diverges, and one is right."""
+"""A grid search over three learning rates: one is too small, one converges, and one diverges.
+
+Run it with `python examples/libraries/tune_grid.py`. It needs Mobula's `tune` extra.
+"""
 
 from mobula import tune
 

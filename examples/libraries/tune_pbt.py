@@ -1,4 +1,9 @@
-"""Population based training finds a schedule: all four trials begin with too small a rate, and the population raises it as it trains."""
+"""Finds a learning rate schedule with population based training.
+
+All four trials start with a rate that is too small, and the scheduler raises the rates during training.
+
+Run it with `python examples/libraries/tune_pbt.py`. It needs Mobula's `tune` extra.
+"""
 
 import random
 
@@ -13,16 +18,16 @@ class Descent(tune.Trainable):
         self.w = 10.0
 
     def step(self):
-        """Does one step."""
+        """Runs one step of gradient descent."""
         self.w -= self.config["lr"] * 2 * self.w
         return {"loss": self.w**2}
 
     def save_checkpoint(self, checkpoint_dir):
-        """Returns the state that a worse trial takes over."""
+        """Returns the state, which the scheduler may copy to a worse trial."""
         return {"w": self.w}
 
     def load_checkpoint(self, checkpoint):
-        """Takes it over."""
+        """Restores the state from a checkpoint."""
         self.w = checkpoint["w"]
 
 

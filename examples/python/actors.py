@@ -1,4 +1,7 @@
-"""Bank accounts: actors keep state, run calls in order, raise errors of the user's own, and their handles go anywhere."""
+"""Bank accounts as actors. It shows actor state, handles as arguments, and exceptions that keep their class.
+
+Run it with `python examples/python/actors.py`.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +11,12 @@ import mobula
 
 
 class NotEnoughError(Exception):
-    """An account holds less than was wanted."""
+    """A withdrawal exceeds the balance."""
 
 
 @mobula.remote
 class Account:
-    """One value that lives in one process, whose methods run one after another: nothing here needs a lock."""
+    """An account stays in one process. Its methods run one at a time, so it needs no lock."""
 
     def __init__(self, owner: str, balance: int) -> None:
         if balance < 0:
@@ -31,9 +34,9 @@ class Account:
         return self.balance
 
 
-@mobula.remote(max_retries=0)  # one that was interrupted must not run a second time
+@mobula.remote(max_retries=0)  # an interrupted transfer must not run a second time
 def transfer(source: Any, target: Any, amount: int) -> None:
-    """Moves an amount between two accounts; while it waits for them its CPU is released."""
+    """Moves an amount between two accounts. The task releases its CPU while it waits for them."""
     mobula.get(source.withdraw.remote(amount))
     mobula.get(target.deposit.remote(amount))
 
@@ -45,7 +48,7 @@ def main() -> None:
         print("Ann has", mobula.get(ann.deposit.remote(0)), "and Bob has", mobula.get(bob.deposit.remote(0)))
         try:
             mobula.get(transfer.remote(ann, bob, 1000))
-        except NotEnoughError as error:  # raised two processes away, caught by its own class here
+        except NotEnoughError as error:  # the actor's exception keeps its class on the way through the task
             print("refused:", error.args[0] if error.args else error)
         try:
             mobula.get(Account.remote("Eve", -1).deposit.remote(1))

@@ -1,4 +1,7 @@
-"""Batch prediction: a model is put into the object store once, actors load it once each, and batches go to whichever is free."""
+"""Batch prediction: actors share one model in the object store, and each batch goes to a free actor.
+
+Run it with `python examples/python/batch_prediction.py`. It needs numpy.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from mobula.util import ActorPool
 
 
 class Model:
-    """A logistic model, as it might come from training: 16 MB of weights."""
+    """A linear classifier with 16 MiB of random weights, in place of a trained model."""
 
     def __init__(self, features: int = 1024, classes: int = 2048) -> None:
         self.weights = np.random.default_rng(0).normal(size=(features, classes))

@@ -1,4 +1,7 @@
-"""A web crawler over pages that this program serves itself: follows links from page to page, each fetched once by a task."""
+"""A web crawler that fetches each page once, in a task. The program serves the pages itself.
+
+Run it with `python examples/python/crawler.py`.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ import mobula
 
 
 class Pages(BaseHTTPRequestHandler):
-    """Serves page n, which links to 2n+1 and 2n+2, as long as there are pages."""
+    """Serves page n, which links to the pages 2n+1 and 2n+2 if they exist."""
 
     count = 0
 
@@ -26,7 +29,7 @@ class Pages(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Says nothing."""
+        """Disables the request log."""
 
 
 @mobula.remote

@@ -1,4 +1,7 @@
-"""The game of life on a grid of actors: each keeps one tile and exchanges edges with its neighbours every generation."""
+"""The Game of Life on actors. Each actor has one tile, and gets its neighbours' edges in every generation.
+
+Run it with `python examples/python/game_of_life.py`. It needs numpy.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ import numpy as np
 
 import mobula
 
-SHAPE = 24
+TILE_SIZE = 24
 
 
 @mobula.remote(num_cpus=0)
@@ -17,7 +20,7 @@ class Tile:
     """Some columns of the board, which is a torus."""
 
     def __init__(self, cells: Any) -> None:
-        self.cells = np.array(cells)  # a copy: what comes from the store is read-only
+        self.cells = np.array(cells)  # copies the array, because arrays from the object store are read-only
 
     def left(self) -> Any:
         return self.cells[:, :1]
@@ -43,12 +46,12 @@ def main() -> None:
     parser.add_argument("--tiles", type=int, default=4)
     parser.add_argument("--generations", type=int, default=20)
     args = parser.parse_args()
-    board = np.random.default_rng(7).random((SHAPE, SHAPE * args.tiles)) < 0.3
+    board = np.random.default_rng(7).random((TILE_SIZE, TILE_SIZE * args.tiles)) < 0.3
     with mobula.init():
         tiles = [Tile.remote(cells) for cells in np.hsplit(board, args.tiles)]
         for _ in range(args.generations):
             edges = [(tile.left.remote(), tile.right.remote()) for tile in tiles]
-            for i, tile in enumerate(tiles):  # calls of one caller run in order: every edge is read before its tile steps
+            for i, tile in enumerate(tiles):  # one caller's calls run in order, so edges are read before the step
                 tile.step.remote(edges[i - 1][1], edges[(i + 1) % len(tiles)][0])
         result = np.hstack(mobula.get([tile.get.remote() for tile in tiles]))
     for _ in range(args.generations):

@@ -1,4 +1,7 @@
-"""The smallest program: three tasks, of which the third takes the results of the others."""
+"""The smallest Mobula program: two tasks square a number each, and a third task adds their results.
+
+Run it with `python examples/python/hello.py`.
+"""
 
 import mobula
 
@@ -14,9 +17,9 @@ def add(a: int, b: int) -> int:
 
 
 def main() -> None:
-    with mobula.init():  # starts a node, which ends with this program
-        x, y = square.remote(3), square.remote(4)  # returns at once: x and y are refs of results to come
-        print(mobula.get(add.remote(x, y)))  # add runs when both are there; get waits for it
+    with mobula.init():  # starts a node, which stops at the end of this block
+        x, y = square.remote(3), square.remote(4)  # returns two refs at once
+        print(mobula.get(add.remote(x, y)))  # add runs when both results are ready, and get waits for it
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""Map-reduce: counts the words of files, with a shuffle of refs between the two phases."""
+"""Counts the words in files with map-reduce. Each map task returns one ref for each reduce task.
+
+Run it with `python examples/python/map_reduce.py`.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
-"""A parameter server on numpy: workers compute gradients of a linear model, an actor keeps its weights.
+"""A parameter server: workers compute the gradients of a linear model, and an actor stores its weights.
 
-Runs in step (all gradients of a round together) and then asynchronously (each gradient when it comes), and shows that both learn.
+The program trains twice. The synchronous run applies all gradients of a round together. The asynchronous run applies
+each gradient as soon as it is ready.
+
+Run it with `python examples/python/parameter_server.py`. It needs numpy.
 """
 
 from __future__ import annotations
@@ -33,14 +36,14 @@ class ParameterServer:
 
 @mobula.remote
 class DataWorker:
-    """Has a part of the data and computes gradients on batches of it."""
+    """Computes gradients on batches of synthetic data."""
 
     def __init__(self, seed: int) -> None:
-        self.draw = np.random.default_rng(seed)
+        self.rng = np.random.default_rng(seed)
 
     def gradient(self, weights: Array) -> Array:
-        x = self.draw.normal(size=(256, len(weights)))
-        y = x @ TRUE_WEIGHTS + self.draw.normal(scale=0.1, size=256)
+        x = self.rng.normal(size=(256, len(weights)))
+        y = x @ TRUE_WEIGHTS + self.rng.normal(scale=0.1, size=256)
         return 2 * x.T @ (x @ weights - y) / len(y)
 
 
@@ -52,7 +55,7 @@ def synchronous(workers: list[Any], rounds: int) -> float:
     server = ParameterServer.remote(0.1)
     weights = server.get_weights.remote()
     for _ in range(rounds):
-        weights = server.apply.remote(*[worker.gradient.remote(weights) for worker in workers])  # nothing waits here
+        weights = server.apply.remote(*[worker.gradient.remote(weights) for worker in workers])  # does not block
     return loss(mobula.get(weights))
 
 

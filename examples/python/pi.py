@@ -1,4 +1,7 @@
-"""Monte-Carlo pi: many tasks draw points, one actor shows how far they are."""
+"""Estimates pi with the Monte Carlo method. Tasks sample random points, and an actor tracks their progress.
+
+Run it with `python examples/python/pi.py`.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +29,11 @@ class Progress:
 
 @mobula.remote
 def sample(task: int, points: int, progress: Any) -> int:
-    """Returns how many of so many random points of the unit square lie inside the circle."""
-    draw = random.Random(task)
+    """Samples `points` random points in the unit square, and returns how many are inside the unit circle."""
+    rng = random.Random(task)
     inside = 0
     for i in range(points):
-        if draw.random() ** 2 + draw.random() ** 2 <= 1:
+        if rng.random() ** 2 + rng.random() ** 2 <= 1:
             inside += 1
         if i % 100_000 == 99_999:
             progress.report.remote(task, i + 1)
@@ -41,7 +44,7 @@ def sample(task: int, points: int, progress: Any) -> int:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tasks", type=int, default=8)
-    parser.add_argument("--points", type=int, default=200_000, help="for each task")
+    parser.add_argument("--points", type=int, default=200_000, help="the number of points for each task")
     args = parser.parse_args()
     with mobula.init():
         total = args.tasks * args.points

@@ -1,4 +1,7 @@
-"""An asynchronous pipeline: batches go through two stages as they become ready, with a bound on how many are under way."""
+"""A pipeline of two stages, which uses `mobula.wait` to limit the number of batches in flight.
+
+Run it with `python examples/python/pipeline.py`.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ import mobula
 
 @mobula.remote
 def load(batch: int) -> list[int]:
-    """The first stage; how long it takes differs."""
+    """The first stage, whose duration varies from batch to batch."""
     time.sleep(random.Random(batch).uniform(0.001, 0.02))
     return list(range(batch * 100, batch * 100 + 100))
 
@@ -28,16 +31,16 @@ def main() -> None:
     parser.add_argument("--in-flight", type=int, default=8)
     args = parser.parse_args()
     with mobula.init():
-        total, running, next_batch, most = 0, [], 0, 0
+        total, running, next_batch, peak = 0, [], 0, 0
         while running or next_batch < args.batches:
             while next_batch < args.batches and len(running) < args.in_flight:
                 running.append(process.remote(load.remote(next_batch)))
                 next_batch += 1
-            most = max(most, len(running))
+            peak = max(peak, len(running))
             ready, running = mobula.wait(running)
             total += sum(mobula.get(ready))
     expected = sum(value * value for value in range(args.batches * 100))
-    print(f"{args.batches} batches, at most {most} under way; sum {total}, as expected: {total == expected}")
+    print(f"{args.batches} batches, at most {peak} under way; sum {total}, as expected: {total == expected}")
 
 
 if __name__ == "__main__":

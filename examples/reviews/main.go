@@ -1,5 +1,5 @@
-// Reviews is a web service in Go that has a text cut into sentences by TypeScript, and each sentence judged by a model in Python. README.md says how to
-// start it.
+// Reviews is a Go web service that calls two other languages. A TypeScript task splits a text into sentences, and a
+// Python model rates each sentence. README.md says how to run it.
 package main
 
 import (
@@ -21,14 +21,14 @@ import (
 	"github.com/mobula-dev/mobula/examples/reviews/text"
 )
 
-// The schemas are those of sentiment.py and text.ts; README.md says how they are written.
+// The JSON files are the schemas of sentiment.py and text.ts. README.md says how to generate them.
 //
 //go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen -go . sentiment.json text.json
 
-// reviewMax is how long a review may be, in bytes.
+// reviewMax is the maximum size of a review in bytes.
 const reviewMax = 64 << 10
 
-// verdict is what the service says of a sentence.
+// verdict is the rating of one sentence in a response.
 type verdict struct {
 	Sentence string   `json:"sentence"`
 	Good     float64  `json:"good"`
@@ -36,7 +36,7 @@ type verdict struct {
 }
 
 func main() {
-	mobula.Takeover() // the process of a worker or a node goes no further
+	mobula.Takeover() // does not return if this process was started as a worker or a node
 	if err := run(); err != nil {
 		log.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func run() error {
 	return serve(ctx, address, os.Stdout)
 }
 
-// serve answers until ctx ends.
+// serve handles HTTP requests until ctx is done.
 func serve(ctx context.Context, address string, out io.Writer) error {
 	ctx, stop, err := mobula.Init(ctx)
 	if err != nil {
@@ -68,7 +68,7 @@ func serve(ctx context.Context, address string, out io.Writer) error {
 		return fmt.Errorf("listen: %w", err)
 	}
 	if _, err := fmt.Fprintf(out, "curl -d 'It works. The box was open.' http://%s/\n", l.Addr()); err != nil {
-		return fmt.Errorf("say where: %w", err)
+		return fmt.Errorf("print the address: %w", err)
 	}
 	server := http.Server{Handler: s, ReadHeaderTimeout: 5 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
@@ -80,11 +80,11 @@ func serve(ctx context.Context, address string, out io.Writer) error {
 
 // service answers requests.
 type service struct {
-	ctx   context.Context //nolint:containedctx // it has the session, which requests do not
+	ctx   context.Context //nolint:containedctx // it carries the Mobula session, which a request's context lacks
 	model sentiment.ModelHandle
 }
 
-// ServeHTTP judges the review that comes.
+// ServeHTTP rates the review in the body of the request.
 func (s service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	review, err := io.ReadAll(http.MaxBytesReader(w, r.Body, reviewMax))
 	if err != nil {
@@ -98,11 +98,12 @@ func (s service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(verdicts); err != nil {
-		log.Printf("answer: %v", err) // the client has gone
+		log.Printf("answer: %v", err) // the client has disconnected
 	}
 }
 
-// judge has all sentences judged at once. It waits no longer than ctx lasts.
+// judge rates each sentence of a review. It submits all calls of the model before it waits for any result, and stops
+// waiting when ctx is done.
 func (s service) judge(ctx context.Context, review string) ([]verdict, error) {
 	sentences, err := text.SentencesRemote(s.ctx, review, "en").Get(ctx)
 	if err != nil {

@@ -1,4 +1,4 @@
-"""Judges how people speak of something, by the words that they use."""
+"""Rates the sentiment of a text by its words."""
 
 import math
 import re
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import mobula
 
-# Sentences and labels were made up by a language model, for this example.
+# A language model wrote these sentences and their labels for this example.
 GOOD = """
 the tea is wonderful and the cup is lovely
 it works well and i am happy with it
@@ -26,12 +26,12 @@ it never worked and i am sad about it
 
 @dataclass(frozen=True)
 class Judgement:
-    """What the model makes of a text."""
+    """The model's rating of a text."""
 
     good: float
-    """How likely it is that the text is friendly, from 0 to 1."""
+    """The probability that the text is positive, from 0 to 1."""
     because: list[str]
-    """The words that said most, the strongest first."""
+    """The words with the most influence on the rating, the strongest first."""
 
 
 def words(text: str) -> list[str]:
@@ -49,7 +49,7 @@ class Model:
         self._weights = {w: math.log((good[w] + 1) / total[0]) - math.log((bad[w] + 1) / total[1]) for w in known}
 
     def judge(self, text: str) -> Judgement:
-        """Judges a text; one without a known word is neither good nor bad."""
+        """Rates a text. A text without any known word gets 0.5."""
         found = {w: self._weights[w] for w in words(text) if w in self._weights}
         strongest = sorted(found, key=lambda w: (-abs(found[w]), w))
         return Judgement(good=1 / (1 + math.exp(-sum(found.values()))), because=strongest[:3])

@@ -1,4 +1,4 @@
-/** Cuts text into sentences, which JavaScript knows how to do in every language. */
+/** Splits text into sentences with Intl.Segmenter, which supports many languages. */
 import * as mobula from "mobula";
 
 /** Returns the sentences of a text, in a language such as "en" or "ja". */

@@ -1,4 +1,5 @@
-// Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that a model has found.
+// Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that
+// a model has found. README.md says how to run the service.
 package main
 
 import (

@@ -54,7 +54,7 @@ func SplitRefs(ctx context.Context, file, markdown mobula.Ref[string], opts ...m
 	return stub.Submit1[[]Passage](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Rerank *stub.Func
 	Split  *stub.Func
@@ -99,8 +99,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type RerankHasChanged_RunGoGenerate func(string, []Match) []Match
 	var _ RerankHasChanged_RunGoGenerate = Rerank
@@ -129,7 +128,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/search", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/search","name":"search","doc":"Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that a model has found.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/search","name":"search","doc":"Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that\na model has found. README.md says how to run the service.","functions":[
 {"name":"Rerank","id":"github.com/mobula-dev/mobula/examples/search.Rerank","doc":"Rerank raises the scores of the matches that contain the query's own words, and returns the matches from best to worst.","parameters":[{"name":"query","type":{"kind":"KIND_STRING"}},{"name":"matches","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Match"}}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Match"}}}]},
 {"name":"Split","id":"github.com/mobula-dev/mobula/examples/search.Split","doc":"Split returns the paragraphs of a Markdown document, without its blocks of code.","parameters":[{"name":"file","type":{"kind":"KIND_STRING"}},{"name":"markdown","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Passage"}}}]}],"definitions":[
 {"id":"github.com/mobula-dev/mobula/examples/search.Match","name":"Match","doc":"Match is a passage with its relevance to a query.","form":"FORM_STRUCTURE","fields":[{"name":"Passage","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/search.Passage"}},{"name":"Score","type":{"kind":"KIND_FLOAT","bits":64}}]},

@@ -10,7 +10,7 @@ class Embedder:
     """Turns texts into vectors. It has no state besides the model, so any node can restart it."""
 
     def __init__(self) -> None:
-        # A driver has this module imported to check its stubs, and should not wait for torch.
+        # This module is also imported to check a driver's stubs. That check should not wait for torch to load.
         from transformers import AutoModel, AutoTokenizer
 
         self._tokenizer = AutoTokenizer.from_pretrained(MODEL)

@@ -1,4 +1,4 @@
-// Speller corrects words over HTTP, with two replicas of an actor behind package serve.
+// Speller corrects words over HTTP. It uses package serve to spread requests over two replicas of an actor.
 //
 //	go run ./examples/speller &
 //	curl -d '"akter"' 127.0.0.1:8000/correct
@@ -20,15 +20,15 @@ import (
 
 //go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen .
 
-// Speller knows some words.
+// Speller is an actor that corrects words with a fixed dictionary.
 //
 //mobula:actor
 type Speller struct{ words []string }
 
-// NewSpeller makes a speller.
+// NewSpeller returns a speller with the given dictionary.
 func NewSpeller(words []string) *Speller { return &Speller{words: words} }
 
-// Correct returns the known word that is nearest.
+// Correct returns the most similar word in the dictionary.
 func (s *Speller) Correct(word string) (string, error) {
 	if word == "" {
 		return "", &serve.StatusError{Status: http.StatusUnprocessableEntity, Text: "The word is empty."}
@@ -36,7 +36,7 @@ func (s *Speller) Correct(word string) (string, error) {
 	return slices.MinFunc(s.words, func(a, b string) int { return distance(a, word) - distance(b, word) }), nil
 }
 
-// distance counts the places at which two words differ.
+// distance counts the positions at which two words differ.
 func distance(a, b string) int {
 	n := max(len(a), len(b))
 	for i := range min(len(a), len(b)) {
@@ -59,7 +59,7 @@ func main() {
 	}
 }
 
-// run serves until ctx ends, or Ctrl-C.
+// run serves until ctx is done or the user presses Ctrl-C.
 func run(ctx context.Context, l net.Listener) error {
 	ctx, stop, err := mobula.Init(ctx)
 	if err != nil {

@@ -19,7 +19,7 @@ func TestWordsAreCorrected(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() {
 		ended <- run(t.Context(), l)
-		_ = l.Close() // in case it never came to serve
+		_ = l.Close() // run does not close the listener if it fails early
 	}()
 	t.Cleanup(func() {
 		if err := <-ended; err != nil {

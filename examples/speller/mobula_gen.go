@@ -18,27 +18,27 @@ const _ = stub.V3
 
 // SpellerHandle refers to an actor of type Speller, which lives in a process of the cluster.
 //
-// Speller knows some words.
+// Speller is an actor that corrects words with a fixed dictionary.
 type SpellerHandle struct{ mobula.Handle }
 
-// NewSpellerRemote makes an actor with NewSpeller and returns its handle at once.
+// NewSpellerRemote creates an actor with NewSpeller and returns its handle at once.
 //
-// NewSpeller makes a speller.
+// NewSpeller returns a speller with the given dictionary.
 func NewSpellerRemote(ctx context.Context, words []string, opts ...mobula.Option) SpellerHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewSpeller, 1, opts)
 	stub.Arg(call, words)
 	return SpellerHandle{Handle: stub.SubmitActor(call)}
 }
 
-// NewSpellerRefs is NewSpellerRemote with refs for arguments: the actor is made when all of them are ready.
-// mobula.Val turns a plain value into a ref.
+// NewSpellerRefs is NewSpellerRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
 func NewSpellerRefs(ctx context.Context, words mobula.Ref[[]string], opts ...mobula.Option) SpellerHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewSpeller, 1, opts)
 	stub.ArgRef(call, words)
 	return SpellerHandle{Handle: stub.SubmitActor(call)}
 }
 
-// GetSpeller returns the handle of the living Speller actor with the name.
+// GetSpeller returns the handle of the live Speller actor with the given name.
 func GetSpeller(ctx context.Context, name string, opts ...mobula.Option) (SpellerHandle, error) {
 	handle, err := stub.GetActor(ctx, mobulaFuncs.Speller, name, opts)
 	return SpellerHandle{Handle: handle}, err
@@ -46,7 +46,7 @@ func GetSpeller(ctx context.Context, name string, opts ...mobula.Option) (Spelle
 
 // CorrectRemote calls Correct on the actor and returns at once.
 //
-// Correct returns the known word that is nearest.
+// Correct returns the most similar word in the dictionary.
 func (h SpellerHandle) CorrectRemote(ctx context.Context, word string, opts ...mobula.Option) mobula.Ref[string] {
 	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Speller_Correct, 1, opts)
 	stub.Arg(call, word)
@@ -61,7 +61,7 @@ func (h SpellerHandle) CorrectRefs(ctx context.Context, word mobula.Ref[string],
 	return stub.Submit1[string](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Speller         *stub.Class
 	NewSpeller      *stub.Func
@@ -108,8 +108,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type NewSpellerHasChanged_RunGoGenerate func([]string) *Speller
 	var _ NewSpellerHasChanged_RunGoGenerate = NewSpeller
@@ -121,9 +120,9 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/speller", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/speller","name":"speller","doc":"Speller corrects words over HTTP, with two replicas of an actor behind package serve.\n\n\tgo run ./examples/speller &\n\tcurl -d '\"akter\"' 127.0.0.1:8000/correct","actors":[
-{"name":"Speller","id":"github.com/mobula-dev/mobula/examples/speller.Speller","doc":"Speller knows some words.","constructors":[
-{"name":"NewSpeller","id":"github.com/mobula-dev/mobula/examples/speller.NewSpeller","doc":"NewSpeller makes a speller.","parameters":[{"name":"words","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]}],"methods":[
-{"name":"Correct","id":"github.com/mobula-dev/mobula/examples/speller.Speller.Correct","doc":"Correct returns the known word that is nearest.","parameters":[{"name":"word","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}]}]}]}
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/speller","name":"speller","doc":"Speller corrects words over HTTP. It uses package serve to spread requests over two replicas of an actor.\n\n\tgo run ./examples/speller &\n\tcurl -d '\"akter\"' 127.0.0.1:8000/correct","actors":[
+{"name":"Speller","id":"github.com/mobula-dev/mobula/examples/speller.Speller","doc":"Speller is an actor that corrects words with a fixed dictionary.","constructors":[
+{"name":"NewSpeller","id":"github.com/mobula-dev/mobula/examples/speller.NewSpeller","doc":"NewSpeller returns a speller with the given dictionary.","parameters":[{"name":"words","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]}],"methods":[
+{"name":"Correct","id":"github.com/mobula-dev/mobula/examples/speller.Speller.Correct","doc":"Correct returns the most similar word in the dictionary.","parameters":[{"name":"word","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}]}]}]}
 `)
 }

@@ -9,7 +9,6 @@ import (
 	_ "github.com/mobula-dev/mobula/examples/speller"
 )
 
-// init is the last init function of this program: the name of this file puts it behind all others. In a
-// process that was started as a worker or as a node it does not return: main, flags and tests are not for
-// those.
+// init runs after all other init functions of this program, because this file's name sorts last. In a process
+// that was started as a worker or a node, it does not return, so main and the tests do not run.
 func init() { stub.Takeover() }

@@ -1,5 +1,9 @@
-// Tune finds the step size and the momentum with which gradient descent gets furthest down a narrow valley: first over a grid, then at
-// random with early stopping. Given a directory, it writes the second search there for "mobula tune report".
+// Tune searches for the learning rate and the momentum with which gradient descent best minimizes x² + 100y². It runs a
+// grid search, and then a random search with early stopping.
+//
+//	go run ./examples/tune [DIRECTORY]
+//
+// If a directory is given, the results of the random search are saved there for "mobula tune report".
 package main
 
 import (
@@ -17,12 +21,12 @@ import (
 
 const epochs = 27
 
-// Params are what is searched.
+// Params are the hyperparameters of a trial.
 type Params struct {
 	Rate, Momentum float64
 }
 
-// Descend gives the loss after each epoch of ten steps.
+// Descend yields the loss after each epoch of ten steps.
 //
 //mobula:remote
 func Descend(p Params) iter.Seq[float64] {
@@ -50,24 +54,24 @@ func FinalLoss(p Params) (last float64) {
 	return last
 }
 
-func itself(loss float64) float64 { return loss }
+func identity(loss float64) float64 { return loss }
 
-func overGrid(ctx context.Context) ([]tune.Trial[Params, float64], error) {
+func gridSearch(ctx context.Context) ([]tune.Trial[Params, float64], error) {
 	return tune.Run(ctx, tune.Experiment[Params, float64]{
 		Objective: tune.Once(FinalLossRemote),
 		Space:     func(d *tune.Draw) Params { return Params{Rate: tune.Grid(d, 0.0001, 0.001, 0.1)} },
-		Minimize:  itself,
+		Minimize:  identity,
 	})
 }
 
-func atRandom(ctx context.Context, dir string) ([]tune.Trial[Params, float64], error) {
+func randomSearch(ctx context.Context, dir string) ([]tune.Trial[Params, float64], error) {
 	return tune.Run(ctx, tune.Experiment[Params, float64]{
 		Objective: tune.Steps(DescendRemote),
 		Space: func(d *tune.Draw) Params {
 			return Params{Rate: d.LogUniform(1e-5, 1e-2), Momentum: tune.Grid(d, 0, 0.5)}
 		},
 		Samples:     50,
-		Minimize:    itself,
+		Minimize:    identity,
 		ASHA:        &tune.ASHA{MaxSteps: epochs, Factor: 3},
 		Concurrency: 4,
 		Dir:         dir,
@@ -87,12 +91,12 @@ func run(ctx context.Context, dir string) error {
 		return err
 	}
 	defer stop()
-	trials, err := overGrid(ctx)
+	trials, err := gridSearch(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Printf("over a grid: loss %.3g with %+v\n", trials[0].Score, trials[0].Config)
-	if trials, err = atRandom(ctx, dir); err != nil {
+	if trials, err = randomSearch(ctx, dir); err != nil {
 		return err
 	}
 	fmt.Printf("at random:   loss %.3g with %+v\n", trials[0].Score, trials[0].Config)

@@ -13,11 +13,11 @@ func TestBothSearchesFindAGoodRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
-	trials, err := overGrid(ctx)
+	trials, err := gridSearch(ctx)
 	if err != nil || trials[0].Config.Rate != 0.001 {
-		t.Fatalf("over the grid: %+v, %v", trials, err)
+		t.Fatalf("grid search: %+v, %v", trials, err)
 	}
-	if trials, err = atRandom(ctx, t.TempDir()); err != nil {
+	if trials, err = randomSearch(ctx, t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
 	steps := 0

@@ -19,7 +19,7 @@ const _ = stub.V3
 
 // DescendRemote submits Descend as a task and returns at once.
 //
-// Descend gives the loss after each epoch of ten steps.
+// Descend yields the loss after each epoch of ten steps.
 func DescendRemote(ctx context.Context, p Params, opts ...mobula.Option) mobula.Stream[float64] {
 	call := stub.NewCall(ctx, mobulaFuncs.Descend, 1, opts)
 	stub.Arg(call, p)
@@ -51,7 +51,7 @@ func FinalLossRefs(ctx context.Context, p mobula.Ref[Params], opts ...mobula.Opt
 	return stub.Submit1[float64](call)
 }
 
-// mobulaFuncs holds what this package has registered.
+// mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Descend   *stub.Func
 	FinalLoss *stub.Func
@@ -93,8 +93,7 @@ func init() {
 	})
 }
 
-// What follows does not compile if the source has changed since this file was generated. Then run go
-// generate.
+// The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
 	type DescendHasChanged_RunGoGenerate func(Params) iter.Seq[float64]
 	var _ DescendHasChanged_RunGoGenerate = Descend
@@ -114,9 +113,9 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/tune", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/tune","name":"tune","doc":"Tune finds the step size and the momentum with which gradient descent gets furthest down a narrow valley: first over a grid, then at\nrandom with early stopping. Given a directory, it writes the second search there for \"mobula tune report\".","functions":[
-{"name":"Descend","id":"github.com/mobula-dev/mobula/examples/tune.Descend","doc":"Descend gives the loss after each epoch of ten steps.","parameters":[{"name":"p","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/tune.Params"}}],"results":[{"type":{"kind":"KIND_FLOAT","bits":64}}],"stream":true},
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/tune","name":"tune","doc":"Tune searches for the learning rate and the momentum with which gradient descent best minimizes x² + 100y². It runs a\ngrid search, and then a random search with early stopping.\n\n\tgo run ./examples/tune [DIRECTORY]\n\nIf a directory is given, the results of the random search are saved there for \"mobula tune report\".","functions":[
+{"name":"Descend","id":"github.com/mobula-dev/mobula/examples/tune.Descend","doc":"Descend yields the loss after each epoch of ten steps.","parameters":[{"name":"p","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/tune.Params"}}],"results":[{"type":{"kind":"KIND_FLOAT","bits":64}}],"stream":true},
 {"name":"FinalLoss","id":"github.com/mobula-dev/mobula/examples/tune.FinalLoss","doc":"FinalLoss returns the loss after the last epoch.","parameters":[{"name":"p","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/tune.Params"}}],"results":[{"name":"last","type":{"kind":"KIND_FLOAT","bits":64}}]}],"definitions":[
-{"id":"github.com/mobula-dev/mobula/examples/tune.Params","name":"Params","doc":"Params are what is searched.","form":"FORM_STRUCTURE","fields":[{"name":"Rate","type":{"kind":"KIND_FLOAT","bits":64}},{"name":"Momentum","type":{"kind":"KIND_FLOAT","bits":64}}]}]}
+{"id":"github.com/mobula-dev/mobula/examples/tune.Params","name":"Params","doc":"Params are the hyperparameters of a trial.","form":"FORM_STRUCTURE","fields":[{"name":"Rate","type":{"kind":"KIND_FLOAT","bits":64}},{"name":"Momentum","type":{"kind":"KIND_FLOAT","bits":64}}]}]}
 `)
 }

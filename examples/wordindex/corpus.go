@@ -13,13 +13,13 @@ import (
 	"strings"
 )
 
-// corpus is the source code that is indexed. Files go by their number, their place in paths.
+// corpus is the source code that is indexed. A file is identified by its number, which is its index in paths.
 type corpus struct {
 	root string
 	// paths are relative to root, with slashes, and in the order of their packages.
 	paths []string
 	sizes []int64
-	// packageOf has the number of each file's package, which is the folder that it lies in.
+	// packageOf has the number of each file's package. Each folder counts as one package.
 	packageOf []uint32
 	packages  int
 	bytes     int64
@@ -29,7 +29,7 @@ type corpus struct {
 func findSources(root string) (*corpus, error) {
 	c := &corpus{}
 	var err error
-	if c.root, err = filepath.Abs(root); err != nil { // tasks run in other processes, perhaps in other folders
+	if c.root, err = filepath.Abs(root); err != nil { // a worker may have another working directory
 		return nil, err
 	}
 	sizes := make(map[string]int64)
@@ -66,7 +66,7 @@ func findSources(root string) (*corpus, error) {
 	return c, nil
 }
 
-// byPackage orders paths by their folder first. Their own order would put a folder's subfolders among its files.
+// byPackage orders paths by their folder first. Plain string order would put a folder's subfolders among its files.
 func byPackage(a, b string) int {
 	dirA, fileA := path.Split(a)
 	dirB, fileB := path.Split(b)
@@ -76,19 +76,19 @@ func byPackage(a, b string) int {
 	return strings.Compare(fileA, fileB)
 }
 
-// Batch names some files with consecutive numbers. Only the names travel: a task reads the files itself.
+// Batch names some files with consecutive numbers. Only the names are sent, and the task reads the files itself.
 type Batch struct {
 	// Root is the folder that Paths are relative to.
 	Root string
 	// Paths are the files.
 	Paths []string
-	// First is the number of the first of them.
+	// First is the number of the first file.
 	First int
-	// Bytes is the size of the files together.
+	// Bytes is the total size of the files.
 	Bytes int64
 }
 
-// batches splits the corpus into batches of at least size bytes each, but for the last.
+// batches splits the corpus into batches of at least size bytes each. The last batch may be smaller.
 func (c *corpus) batches(size int64) []Batch {
 	var all []Batch
 	b := Batch{Root: c.root}
@@ -106,7 +106,7 @@ func (c *corpus) batches(size int64) []Batch {
 // all returns one batch of all files.
 func (c *corpus) all() Batch { return Batch{Root: c.root, Paths: c.paths, Bytes: c.bytes} }
 
-// warm reads all files once, so that of two runs that are compared the first does not wait for the disk alone.
+// warm reads all files into the page cache, so that neither of the two timed runs waits for the disk.
 func (c *corpus) warm(ctx context.Context) error {
 	all := c.all()
 	return all.read(ctx, func(int, []byte) {})
@@ -121,14 +121,14 @@ func (b *Batch) read(ctx context.Context, f func(number int, text []byte)) error
 		}
 		var err error
 		if text, err = readFile(filepath.Join(b.Root, filepath.FromSlash(name)), text[:0]); err != nil {
-			return err // it names the file
+			return err // the error already names the file
 		}
 		f(b.First+i, text)
 	}
 	return nil
 }
 
-// readFile appends a file to buf. One buffer for many files saves the garbage that os.ReadFile would make.
+// readFile appends the content of a file to buf. Reusing one buffer avoids the allocations of os.ReadFile.
 func readFile(name string, buf []byte) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {

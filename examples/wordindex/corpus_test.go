@@ -25,7 +25,7 @@ func TestFilesAreNumberedPackageByPackage(t *testing.T) {
 	}
 }
 
-func TestBatchesAreTheWholeCorpusInOrder(t *testing.T) {
+func TestBatchesCoverTheWholeCorpusInOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		c := &corpus{root: "/r"}
@@ -60,7 +60,7 @@ func TestReadingStopsWhenTheTaskIsCancelled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reason := errors.New("enough")
+	reason := errors.New("cancelled by the test")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	all := c.all()
 	files := 0
@@ -70,7 +70,7 @@ func TestReadingStopsWhenTheTaskIsCancelled(t *testing.T) {
 		}
 	})
 	if !errors.Is(err, reason) || files != 2 {
-		t.Errorf("read %d files and then %v, want 2 and the reason of the cancellation", files, err)
+		t.Errorf("read %d files and then %v, want 2 and the cause of the cancellation", files, err)
 	}
 }
 

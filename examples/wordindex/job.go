@@ -8,32 +8,32 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/index"
 )
 
-// parts is the number of parts of the finished index. Each has a tree of merges of its own, so that even the last merges, at the roots,
-// are as many as the CPUs of a small machine.
+// parts is the number of parts of the finished index. Each part has its own tree of merges, so that even the final
+// merges can use all CPUs of a small machine.
 const parts = 8
 
-// job is an index that is being made.
+// job tracks the tasks that build an index.
 type job struct {
-	// steps are the results that only other tasks of the job need. Those that are done leave the list: see advance.
+	// steps are the intermediate results, which only other tasks need. advance removes those that are ready.
 	steps []step
 	// parts has the parts of the finished index, and summaries their summaries.
 	parts     [parts]mobula.Ref[*index.Index]
 	summaries [parts]mobula.Ref[index.Summary]
-	// tasks is the number of all tasks, and ended that of those which advance has seen to be done.
-	tasks, ended int
-	// read is the size of the files of the batches that advance has seen to be done.
+	// tasks is the total number of tasks. finished is the number of finished tasks at the last call of advance.
+	tasks, finished int
+	// read is the total size in bytes of the batches that were finished at the last call of advance.
 	read int64
 }
 
-// step is a result on the way to the finished index.
+// step is an intermediate result.
 type step struct {
 	ref mobula.Ref[*index.Index]
 	// bytes is the size of the files that were read for it; 0 for a merge.
 	bytes int64
 }
 
-// start submits all tasks of the job at once. Results that are not there yet are the arguments of other tasks: the runtime starts each
-// task when its arguments are there, and this program waits for none of them.
+// start submits all tasks of the job without waiting for any of them. It passes the refs of pending results as
+// arguments to other tasks. The runtime starts each task when its arguments are ready.
 func start(ctx context.Context, c *corpus, batches []Batch, fan, top int) (*job, error) {
 	packageOf, err := mobula.Put(ctx, c.packageOf) // sent once, and not with each call
 	if err != nil {
@@ -54,8 +54,8 @@ func start(ctx context.Context, c *corpus, batches []Batch, fan, top int) (*job,
 	return j, nil
 }
 
-// merge submits a tree of merges that makes one part of an index from the indexes of all batches, and returns its root. At most fan
-// indexes are merged at a time.
+// merge submits a tree of merges that builds one part of an index from the indexes of all batches, and returns its
+// root. At most fan indexes are merged at a time.
 func (j *job) merge(ctx context.Context, part index.Part, indexes []mobula.Ref[*index.Index], fan int) mobula.Ref[*index.Index] {
 	for {
 		var merged []mobula.Ref[*index.Index]
@@ -77,8 +77,8 @@ func (j *job) merge(ctx context.Context, part index.Part, indexes []mobula.Ref[*
 	}
 }
 
-// summary waits for the job and returns the summary of the whole index. When a task fails, so do all that need its result: every
-// part needs every batch, and so the first wait returns the error.
+// summary waits for the job and returns the summary of the whole index. If a task fails, all tasks that need its result
+// fail too. Every part needs every batch, so the first Get returns the error of a failed batch.
 func (j *job) summary(ctx context.Context, top int) (index.Summary, error) {
 	var all [parts]index.Summary
 	for n, ref := range j.summaries {
@@ -90,8 +90,8 @@ func (j *job) summary(ctx context.Context, top int) (index.Summary, error) {
 	return index.Combine(top, all[:]...), nil
 }
 
-// advance looks which tasks are done, for the progress bar, and releases results that are not needed any more: their memory then serves the
-// next ones. It must not run concurrently with itself.
+// advance counts the finished tasks for the progress bar. It also releases the intermediate results that are ready, so
+// that their memory can be reused. It must not run concurrently with itself.
 func (j *job) advance() {
 	waiting := j.steps[:0]
 	for _, s := range j.steps {
@@ -99,17 +99,17 @@ func (j *job) advance() {
 			waiting = append(waiting, s)
 			continue
 		}
-		s.ref.Release() // a task that still needs it holds it
+		s.ref.Release() // the object stays alive while a task still needs it
 		j.read += s.bytes
 	}
 	j.steps = waiting
-	j.ended = j.tasks - len(j.steps)
+	j.finished = j.tasks - len(j.steps)
 	for n := range j.parts {
 		if !j.parts[n].Ready() {
-			j.ended--
+			j.finished--
 		}
 		if !j.summaries[n].Ready() {
-			j.ended--
+			j.finished--
 		}
 	}
 }

@@ -1,8 +1,11 @@
-// Wordindex makes an index of real source code: the Go toolchain's own, some 7,700 files. It is a complete Mobula program of the usual
-// shape. Remote tasks index batches of files, a tree of tasks merges their indexes, and the program prints what it found, how fast, and whether
-// the result is that of a plain sequential run.
+// Wordindex builds an index of the identifiers in the Go toolchain's source, which has about 7,700 files. Tasks index
+// batches of files, and a tree of tasks merges their indexes. The program prints a summary and its run time, and checks
+// the result against a sequential run.
 //
-// Read tasks.go first, which has the functions that run as tasks, then job.go, which calls them. Package index has the work itself.
+//	go run ./examples/wordindex
+//
+// Read tasks.go first, which has the functions that run as tasks, then job.go, which calls them. Package index does the
+// indexing.
 package main
 
 import (
@@ -40,7 +43,7 @@ type options struct {
 const (
 	exitFailed      = 1
 	exitUsage       = 2
-	exitInterrupted = 130 // as shells say it of SIGINT
+	exitInterrupted = 130 // the code that shells use for SIGINT
 )
 
 func main() {
@@ -50,14 +53,14 @@ func main() {
 	os.Exit(code)
 }
 
-// exit says what went wrong, and returns the exit code.
+// exit prints the error, if there is one, and returns the exit code.
 func exit(ctx context.Context, err error, stderr io.Writer) int {
 	var usage *usageError
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 		return 0
 	case ctx.Err() != nil:
-		_, _ = fmt.Fprintln(stderr, "interrupted") // the exit code says it too
+		_, _ = fmt.Fprintln(stderr, "interrupted") // if the write fails, the exit code still reports it
 		return exitInterrupted
 	case errors.As(err, &usage):
 		_, _ = fmt.Fprintln(stderr, "wordindex:", err)
@@ -102,7 +105,7 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	return o, nil
 }
 
-// run does everything: it finds the files, makes the index, checks it and prints the report.
+// run finds the files, builds the index, checks it and prints the report.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	o, err := parse(args, stderr)
 	if err != nil {
@@ -136,15 +139,15 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 func toolchain(ctx context.Context) (string, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
-		return "", fmt.Errorf("ask go for its folder, as there is no -dir: %w", err)
+		return "", fmt.Errorf("run go env GOROOT to find the default for -dir: %w", err)
 	}
 	return filepath.Join(strings.TrimSpace(string(root)), "src"), nil
 }
 
-// measure makes the index with Mobula, and then without if that is wanted.
+// measure builds the index with Mobula. With -sequential, it builds the index again without Mobula, and compares them.
 func measure(ctx context.Context, c *corpus, o *options, stderr io.Writer) (*report, error) {
 	begun := time.Now()
-	ctx, stop, err := mobula.Init(ctx, dashboard.Record(o.history)) // a node of this program's own, which ends with it
+	ctx, stop, err := mobula.Init(ctx, dashboard.Record(o.history)) // starts a node, unless MOBULA_ADDRESS is set
 	if err != nil {
 		return nil, err
 	}

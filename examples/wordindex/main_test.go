@@ -14,7 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 )
 
-// sources writes files into a folder of the test's own and returns it.
+// sources writes files into a temporary folder, and returns the folder.
 func sources(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -30,7 +30,7 @@ func sources(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// small is a tree with a few of everything: packages in packages, files of no package, names in one and in many files.
+// small is a source tree with nested packages, files that are not Go, and names that occur in one or in many files.
 var small = map[string]string{
 	"main.go":         "package main\n\nimport \"x/a\"\n\nfunc main() { a.Do(\"not this\") /* nor this */ }\n",
 	"a/a.go":          "package a\n\nfunc Do(s string) { do(s) }\n",
@@ -42,11 +42,11 @@ var small = map[string]string{
 	"b/folder.go/f.c": "int x;\n",
 }
 
-// sessions is held by the test that has a session: a process has one at a time.
+// sessions is locked by the test that has a session, because a process can have only one session at a time.
 var sessions sync.Mutex
 
-// alone keeps other tests from opening a session until this one has ended.
-func alone(t *testing.T) {
+// lockSession keeps other tests from opening a session until this test has finished.
+func lockSession(t *testing.T) {
 	t.Helper()
 	sessions.Lock()
 	t.Cleanup(sessions.Unlock)
@@ -55,7 +55,7 @@ func alone(t *testing.T) {
 // open opens a session for a test.
 func open(t *testing.T) context.Context {
 	t.Helper()
-	alone(t)
+	lockSession(t)
 	ctx, stop, err := mobula.Init(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -74,15 +74,15 @@ func find(t *testing.T, dir string) *corpus {
 	return c
 }
 
-// TestJob has the tests that share a session. They run one after the other: tests that wait for the session may have all the places of
-// parallel tests, also those that these would wait for.
+// TestJob has the subtests that share a session. They must not be parallel. Other tests that wait for the session can
+// occupy all slots for parallel tests, so parallel subtests could deadlock.
 func TestJob(t *testing.T) {
 	t.Parallel()
 	ctx := open(t)
 	t.Run("gives the result of the sequential run", testResult(ctx))
 	t.Run("is compared with the sequential run", testWrongResult(ctx))
 	t.Run("fails when a file cannot be read, and names it", testMissingFile(ctx))
-	t.Run("ends when it is interrupted", testInterrupt(ctx))
+	t.Run("stops when it is interrupted", testInterrupt(ctx))
 }
 
 func testResult(ctx context.Context) func(*testing.T) {
@@ -103,10 +103,11 @@ func testResult(ctx context.Context) func(*testing.T) {
 					t.Fatal(err)
 				}
 				if err := j.compare(ctx, got, whole, want); err != nil {
-					t.Errorf("batches of %d bytes, merged by %d: %v", size, fan, err)
+					t.Errorf("batches of %d bytes, merged %d at a time: %v", size, fan, err)
 				}
-				if j.advance(); j.ended != j.tasks || j.read != c.bytes || len(j.steps) != 0 {
-					t.Errorf("%d of %d tasks and %d of %d bytes seem to be done, %d steps left", j.ended, j.tasks, j.read, c.bytes, len(j.steps))
+				if j.advance(); j.finished != j.tasks || j.read != c.bytes || len(j.steps) != 0 {
+					t.Errorf("%d of %d tasks and %d of %d bytes are counted as finished, %d steps left",
+						j.finished, j.tasks, j.read, c.bytes, len(j.steps))
 				}
 			}
 		}
@@ -176,14 +177,14 @@ func testInterrupt(ctx context.Context) func(*testing.T) {
 		}
 		cancel()
 		if _, err := j.summary(ctx, 1); !errors.Is(err, context.Canceled) {
-			t.Errorf("error %v, want that of the context", err)
+			t.Errorf("error %v, want context.Canceled", err)
 		}
 	}
 }
 
-func TestProgramPrintsWhatItFound(t *testing.T) {
+func TestProgramPrintsTheReport(t *testing.T) {
 	t.Parallel()
-	alone(t)
+	lockSession(t)
 	dir := sources(t, small)
 	var out, log bytes.Buffer
 	if err := run(t.Context(), []string{"-dir", dir, "-batch", "50", "-top", "2"}, &out, &log); err != nil {
@@ -198,9 +199,9 @@ func TestProgramPrintsWhatItFound(t *testing.T) {
 	}
 }
 
-func TestProgramPrintsJSONForPrograms(t *testing.T) {
+func TestProgramPrintsTheReportAsJSON(t *testing.T) {
 	t.Parallel()
-	alone(t)
+	lockSession(t)
 	dir := sources(t, small)
 	var out, log bytes.Buffer
 	if err := run(t.Context(), []string{"-dir", dir, "-json", "-sequential=false"}, &out, &log); err != nil {
@@ -209,9 +210,9 @@ func TestProgramPrintsJSONForPrograms(t *testing.T) {
 	var got struct {
 		Totals     struct{ Files, Identifiers int }
 		Frequent   []struct{ Name string }
-		LongestIn  string  `json:"longest_in"`
-		Job        float64 `json:"job_s"`
-		Sequential *float64
+		LongestIn  string   `json:"longest_in"`
+		Job        float64  `json:"job_s"`
+		Sequential *float64 `json:"sequential_s"`
 		Tasks      int
 	}
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil {
@@ -222,9 +223,9 @@ func TestProgramPrintsJSONForPrograms(t *testing.T) {
 	}
 }
 
-func TestInterruptedProgramSaysSo(t *testing.T) {
+func TestInterruptionIsReported(t *testing.T) {
 	t.Parallel()
-	alone(t)
+	lockSession(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out, log bytes.Buffer

@@ -10,21 +10,22 @@ import (
 	"golang.org/x/term"
 )
 
-// redraw is how often progress is looked at, and a bar drawn at most.
+// redraw is the interval at which the progress is checked and the bar is drawn.
 const redraw = 100 * time.Millisecond
 
-// progress shows how far a job is: a bar on a terminal, else a line for each second or tenth of the work.
+// progress shows the progress of a job. On a terminal it draws a bar. Otherwise it prints a line for each second or
+// each tenth of the work.
 type progress struct {
 	out   io.Writer
 	total int64 // bytes to read
 	width int   // columns of the terminal; 0 when there is none
 	begun time.Time
 
-	shown     int64         // bytes, when the last line was written
-	shownTime time.Duration // since begun, likewise
+	shown     int64         // bytes that had been read when the last line was printed
+	shownTime time.Duration // time from begun until the last line was printed
 }
 
-// newProgress returns the progress of a job that reads that many bytes.
+// newProgress returns the progress of a job that reads total bytes.
 func newProgress(out io.Writer, total int64) *progress {
 	p := &progress{out: out, total: total, begun: time.Now()}
 	if f, ok := out.(*os.File); ok {
@@ -84,9 +85,10 @@ func (p *progress) show(j *job) {
 	p.print(p.text(j, passed) + "\n")
 }
 
-// text says how far the job is.
+// text formats the progress of the job.
 func (p *progress) text(j *job, passed time.Duration) string {
-	return fmt.Sprintf("%3d %%  %s of %s MB  %d of %d tasks  %.1f s", percent(j.read, p.total), megabytes(j.read), megabytes(p.total), j.ended, j.tasks, passed.Seconds())
+	return fmt.Sprintf("%3d %%  %s of %s MB  %d of %d tasks  %.1f s",
+		percent(j.read, p.total), megabytes(j.read), megabytes(p.total), j.finished, j.tasks, passed.Seconds())
 }
 
 // clear removes the bar.
@@ -96,10 +98,11 @@ func (p *progress) clear() {
 	}
 }
 
-// print writes to a terminal or log; that it could not is no reason to end the job.
+// print writes to the terminal or the log. It ignores errors, because they must not stop the job.
 func (p *progress) print(s string) { _, _ = io.WriteString(p.out, s) }
 
-// bar returns a bar with a text after it, width columns wide; a narrow one has less of a bar, and then less of the text.
+// bar returns a progress bar followed by text, exactly width columns wide. If the width is too small, it leaves out the
+// bar, and truncates the text if necessary.
 func bar(width int, done, total int64, text string) string {
 	room := width - len(text) - len("[]  ")
 	if room < 5 {
@@ -109,7 +112,7 @@ func bar(width int, done, total int64, text string) string {
 	return "[" + strings.Repeat("=", full) + strings.Repeat(" ", room-full) + "]  " + text
 }
 
-// percent returns which part of total done is.
+// percent returns done as a percentage of total.
 func percent(done, total int64) int64 {
 	if total == 0 {
 		return 100
@@ -117,7 +120,7 @@ func percent(done, total int64) int64 {
 	return 100 * min(done, total) / total
 }
 
-// megabytes writes a number of bytes in units of a million, to a tenth below ten of them.
+// megabytes formats a number of bytes in MB, with one decimal place below 10 MB.
 func megabytes(n int64) string {
 	if n < 10_000_000 {
 		return fmt.Sprintf("%.1f", float64(n)/1e6)

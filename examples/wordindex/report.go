@@ -11,12 +11,12 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/index"
 )
 
-// report is what the program found, and how fast. The tags are the names that -json uses.
+// report has the results and the timings. The tags are the names that -json uses.
 type report struct {
 	Dir      string       `json:"dir"`
 	Packages int          `json:"packages"`
 	Totals   index.Totals `json:"totals"`
-	// Names is the number of different identifiers, and InOneFile that of those which occur in one file only.
+	// Names is the number of different identifiers. InOneFile is the number of identifiers that occur in only one file.
 	Names     int `json:"names"`
 	InOneFile int `json:"names_in_one_file"`
 	// The lists are those of index.Summary.
@@ -29,18 +29,18 @@ type report struct {
 
 	Batches int `json:"batches"`
 	Tasks   int `json:"tasks"`
-	// Start is the time in seconds from nothing to a node that takes work; Job that from the first submission to the summary.
+	// Start is the time to start a node. Job is the time from the first submission to the summary. Both are in seconds.
 	Start float64 `json:"start_s"`
 	Job   float64 `json:"job_s"`
-	// Sequential is the time in seconds of the same work without Mobula, which had the same result; 0 when it was not done.
+	// Sequential is the time in seconds for the same work without Mobula. It is 0 if that run was skipped.
 	Sequential float64 `json:"sequential_s,omitempty"`
-	// Speedup is Sequential over Job.
+	// Speedup is Sequential divided by Job.
 	Speedup float64 `json:"speedup,omitempty"`
-	// MBPerSecond is the text that the job read, in millions of bytes, over its time.
+	// MBPerSecond is the throughput of the job, in millions of bytes of text per second.
 	MBPerSecond float64 `json:"mb_per_s"`
 }
 
-// newReport returns a report of what was found in a corpus.
+// newReport returns the report for a corpus and its summary, without the timings.
 func newReport(c *corpus, s index.Summary) *report {
 	r := &report{
 		Dir: c.root, Packages: c.packages, Totals: s.Totals, Names: s.Names, InOneFile: s.Single,
@@ -52,14 +52,14 @@ func newReport(c *corpus, s index.Summary) *report {
 	return r
 }
 
-// json writes the report for programs.
+// json writes the report as JSON.
 func (r *report) json(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(r)
 }
 
-// text writes the report for people.
+// text writes the report as readable text.
 func (r *report) text(w io.Writer) error {
 	var b strings.Builder
 	t := r.Totals
@@ -95,7 +95,7 @@ func table(b *strings.Builder, title string, entries []index.Entry) {
 	}
 }
 
-// thousands writes a number with a comma after every three digits.
+// thousands formats a number with commas as thousands separators.
 func thousands(n int) string {
 	s := strconv.Itoa(n)
 	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {

@@ -8,8 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/index"
 )
 
-// sequential makes the index and its summary in this process, one file after the other: the same code without Mobula. It is the
-// shortest way, with no batches and nothing to merge.
+// sequential builds the index and its summary in this process, with the same code but without Mobula. It reads the
+// files one at a time into a single index, so it has nothing to merge.
 func sequential(ctx context.Context, c *corpus, top int) (*index.Index, index.Summary, error) {
 	x, err := IndexFiles(ctx, c.all())
 	if err != nil {
@@ -18,7 +18,7 @@ func sequential(ctx context.Context, c *corpus, top int) (*index.Index, index.Su
 	return x, Summarise(x, c.packageOf, top), nil
 }
 
-// compare returns an error if the job's index or summary is not that of the sequential run.
+// compare returns an error if the job's index or summary differs from that of the sequential run.
 func (j *job) compare(ctx context.Context, got index.Summary, whole *index.Index, want index.Summary) error {
 	for n, ref := range j.parts {
 		part := index.Part{Number: n, Of: parts}
@@ -27,7 +27,7 @@ func (j *job) compare(ctx context.Context, got index.Summary, whole *index.Index
 		}
 	}
 	if !reflect.DeepEqual(got, want) {
-		return fmt.Errorf("the summary is %+v, but the sequential run's %+v", got, want)
+		return fmt.Errorf("the summary is %+v, but the sequential run's is %+v", got, want)
 	}
 	return nil
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/index"
 )
 
-// These are the functions that run as tasks. They are ordinary functions: the comment above each makes go generate write a stub
-// beside it, IndexFilesRemote for IndexFiles, which submits a call in place of making it. See job.go for the calls.
+// These ordinary functions run as tasks. The annotation above each function makes go generate write a stub for it, such
+// as IndexFilesRemote for IndexFiles. The stub submits a task instead of calling the function. job.go has the calls.
 
-// builders are kept for the next task: the tasks of a job share a process, which stays.
+// builders lets a task reuse the builder of an earlier task. The tasks of a job share a long-running worker process.
 var builders = sync.Pool{New: func() any { return index.NewBuilder() }}
 
 // IndexFiles returns the index of the files of a batch.
@@ -26,8 +26,8 @@ func IndexFiles(ctx context.Context, batch Batch) (*index.Index, error) {
 	return b.Index(), nil
 }
 
-// Merge returns one part of up to four indexes as one; those that are nil are left out. The four are read where they lie in
-// shared memory, so that a task pays only for its part of them.
+// Merge merges one part of up to four indexes, and skips the indexes that are nil. The option view makes the task read
+// the indexes from shared memory without a copy, so it touches only its own part of each index.
 //
 //mobula:remote view=a,b,c,d
 func Merge(part index.Part, a, b, c, d *index.Index) *index.Index {

@@ -3,7 +3,8 @@
 /**
  * Functions and actors of github.com/mobula-dev/mobula/examples/fractal.
  *
- * Fractal is the Go part of a web server in TypeScript: it draws pieces of the Mandelbrot set. web/server.ts calls it, by the stubs in web/fractal.ts.
+ * Fractal has the Go task of a TypeScript web server. The task draws a strip of the Mandelbrot set. web/server.ts calls
+ * it through the stubs in web/fractal.ts. README.md says how to run the server.
  */
 import { stubs } from "mobula";
 
@@ -17,11 +18,11 @@ View{X float, Y float, Width float, Columns int, Rows int}
 
 /** View is the part of the plane that a picture shows. */
 export interface View {
-	/** X and Y are its middle. */
+	/** X and Y are the coordinates of its centre. */
 	readonly x: number;
-	/** X and Y are its middle. */
+	/** X and Y are the coordinates of its centre. */
 	readonly y: number;
-	/** Width is how much of the plane it is wide. */
+	/** Width is its width in the units of the plane. */
 	readonly width: number;
 	/** Columns and Rows are its size in pixels. */
 	readonly columns: number;
@@ -37,7 +38,10 @@ const viewShape: stubs.Shape = stubs.structure<View>({
 	rows: "Rows",
 });
 
-/** Draw returns rows of a picture from one up to another, a byte for each pixel: 0 is a point of the set, and others are lighter the sooner they leave. */
+/**
+ * Draw returns the rows in the range [from, to) of a picture, with one byte for each pixel. Points of the set are 0.
+ * Other points are lighter the sooner they escape.
+ */
 export const draw = source.function<
 	(view: View, from: number, to: number) => Uint8Array
 >({

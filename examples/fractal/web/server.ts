@@ -1,5 +1,6 @@
 /**
- * A web server that has its pictures drawn by Go, in pieces, on all processors of the cluster:
+ * A web server that shows the Mandelbrot set. Go tasks draw each picture in pieces, on all CPUs of the cluster.
+ * Start it as ../README.md describes, and open this address:
  *
  *     http://127.0.0.1:8080/?x=-0.745&y=0.113&width=0.01
  */
@@ -8,16 +9,16 @@ import type { AddressInfo } from "node:net";
 import * as mobula from "mobula";
 import { draw, type View } from "./fractal.js";
 
-const PIECES = 16; // of a picture: enough that no processor waits long for the last one
+const PIECES = 16; // A picture has enough pieces that no CPU is idle for long while the last piece is drawn.
 
-/** Reads the part of the plane that is asked for. */
+/** Returns the view that the query string of a request describes. */
 function viewOf(request: IncomingMessage): View {
   const query = new URL(request.url ?? "/", "http://localhost").searchParams;
-  const number = (name: string, usual: number) => Number(query.get(name) ?? usual);
+  const number = (name: string, fallback: number) => Number(query.get(name) ?? fallback);
   return { x: number("x", -0.5), y: number("y", 0), width: number("width", 3), columns: number("columns", 800), rows: number("rows", 600) };
 }
 
-/** Has a picture drawn; whoever aborts the signal wants it no longer. */
+/** Draws a picture with Go tasks. Aborting the signal cancels the tasks. */
 async function picture(view: View, signal: AbortSignal): Promise<Buffer> {
   const call = draw.options({ signal });
   const rows = (piece: number) => ((piece * view.rows) / PIECES) | 0;
@@ -25,7 +26,7 @@ async function picture(view: View, signal: AbortSignal): Promise<Buffer> {
   return bitmap(view, await mobula.get(pieces));
 }
 
-/** Makes a file of type BMP of grey pixels, given from top to bottom. */
+/** Encodes rows of grey pixels, ordered from top to bottom, as a BMP file. */
 function bitmap({ columns, rows }: View, pieces: readonly Uint8Array[]): Buffer {
   const [head, line] = [54 + 4 * 256, Math.ceil(columns / 4) * 4];
   const file = Buffer.alloc(head + line * rows);
@@ -34,9 +35,9 @@ function bitmap({ columns, rows }: View, pieces: readonly Uint8Array[]): Buffer 
   file.writeUInt32LE(head, 10);
   file.writeUInt32LE(40, 14);
   file.writeInt32LE(columns, 18);
-  file.writeInt32LE(-rows, 22); // below zero: the first row is the top one
+  file.writeInt32LE(-rows, 22); // a negative height means that the top row comes first
   file.writeUInt16LE(1, 26);
-  file.writeUInt16LE(8, 28); // bits of a pixel
+  file.writeUInt16LE(8, 28); // bits per pixel
   for (let grey = 0; grey < 256; grey++) file.fill(grey, 54 + 4 * grey, 57 + 4 * grey);
   const pixels = Buffer.concat(pieces);
   for (let row = 0; row < rows; row++) pixels.copy(file, head + row * line, row * columns, (row + 1) * columns);
@@ -44,15 +45,15 @@ function bitmap({ columns, rows }: View, pieces: readonly Uint8Array[]): Buffer 
 }
 
 async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-  const gone = new AbortController();
-  response.once("close", () => gone.abort());
+  const cancel = new AbortController();
+  response.once("close", () => cancel.abort());
   try {
-    const file = await picture(viewOf(request), gone.signal);
+    const file = await picture(viewOf(request), cancel.signal);
     response.writeHead(200, { "content-type": "image/bmp" }).end(file);
   } catch (error) {
-    if (gone.signal.aborted) return;
-    const wrong = error instanceof mobula.TaskError; // Go says what is wrong with the view
-    response.writeHead(wrong ? 400 : 500, { "content-type": "text/plain" }).end(`${error instanceof Error ? error.message : error}\n`);
+    if (cancel.signal.aborted) return;
+    const badRequest = error instanceof mobula.TaskError; // the Go task has rejected the view
+    response.writeHead(badRequest ? 400 : 500, { "content-type": "text/plain" }).end(`${error instanceof Error ? error.message : error}\n`);
   }
 }
 

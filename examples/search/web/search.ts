@@ -3,7 +3,8 @@
 /**
  * Functions and actors of github.com/mobula-dev/mobula/examples/search.
  *
- * Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that a model has found.
+ * Search has the Go tasks of a semantic search service. They split documents into passages, and rank the passages that
+ * a model has found. README.md says how to run the service.
  */
 import { stubs } from "mobula";
 

@@ -8,33 +8,36 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/lexer"
 )
 
-// keywords are not identifiers. They are the first names of every builder, so that telling them apart costs nothing per name.
+// keywords are not identifiers. Every builder gives them the lowest numbers, so that no extra lookup is needed to
+// recognize them.
 var keywords = [...]string{
 	"break", "case", "chan", "const", "continue", "default", "defer", "else", "fallthrough", "for", "func", "go", "goto", "if", "import",
 	"interface", "map", "package", "range", "return", "select", "struct", "switch", "type", "var",
 }
 
-// Builder makes an index of files that are given to it one by one. It is not safe for concurrent use.
+// Builder builds an index from files that are added one at a time. It is not safe for concurrent use.
 //
-// Names are numbered as they come. A table of open addressing finds the number of a name; nothing in the builder has pointers that
-// a garbage collector would have to follow.
+// Names are numbered in the order of their first occurrence. A hash table with open addressing maps a name to its
+// number. The builder's slices contain no pointers, so the garbage collector does not scan them.
 type Builder struct {
 	totals Totals
 	lexer  lexer.Lexer
 
-	names   []byte // all names, one after the other
+	names   []byte // all names, concatenated
 	entries []entry
-	table   []uint64 // hash in the upper half, number plus one in the lower; 0 is free. Its length is a power of two.
-	uses    []use    // in the order of files
+	// table has a name's hash in the upper half of a slot, and its number plus one in the lower half. A free slot is 0.
+	// The length is a power of two.
+	table []uint64
+	uses  []use // in the order of files
 }
 
-// entry is what is known of one name.
+// entry has the position and the counts of one name.
 type entry struct {
-	start, end uint32 // of the name in names
+	start, end uint32 // the position of the name in Builder.names
 	hash       uint32
 	count      uint32
 	files      uint32 // number of files in which it occurs
-	last       uint32 // number plus one of the last of them
+	last       uint32 // number of the last such file, plus one
 }
 
 // use says that a name occurs in a file.
@@ -54,7 +57,7 @@ func (b *Builder) start() {
 	}
 }
 
-// Add indexes a file. Files come in ascending order of their numbers. The text is not kept.
+// Add indexes a file. Files must be added in ascending order of their numbers. The text is not kept.
 func (b *Builder) Add(file uint32, text []byte) {
 	b.lexer.Reset(text)
 	identifiers := 0
@@ -75,7 +78,7 @@ func (b *Builder) Add(file uint32, text []byte) {
 	})
 }
 
-// number returns the number of a name, a new one when it has none.
+// number returns the number of a name. It assigns the next number to a new name.
 func (b *Builder) number(name []byte) uint32 {
 	h := hash(name)
 	mask := uint32(len(b.table) - 1)
@@ -114,7 +117,7 @@ func (b *Builder) rehash() {
 	}
 }
 
-// Reset makes the builder empty again. It keeps its memory, which saves most of the cost of another one.
+// Reset empties the builder. It keeps the allocated memory, so it is much cheaper than NewBuilder.
 func (b *Builder) Reset() {
 	clear(b.table)
 	*b = Builder{names: b.names[:0], entries: b.entries[:0], table: b.table, uses: b.uses[:0]}
@@ -150,9 +153,10 @@ func (b *Builder) Index() *Index {
 	return x
 }
 
-// order returns the numbers of the names but for keywords, in the order of an index's entries.
+// order returns the numbers of all names except keywords, in the order of an index's entries.
 func (b *Builder) order() []uint32 {
-	keys := make([]uint64, 0, len(b.entries)-len(keywords)) // hash in the upper half: integers sort several times faster than names
+	// The hash is in the upper half of each key, because integers sort several times faster than names.
+	keys := make([]uint64, 0, len(b.entries)-len(keywords))
 	for n := len(keywords); n < len(b.entries); n++ {
 		keys = append(keys, uint64(b.entries[n].hash)<<32|uint64(n))
 	}
@@ -166,7 +170,7 @@ func (b *Builder) order() []uint32 {
 		for j < len(keys) && keys[j]>>32 == keys[i]>>32 {
 			j++
 		}
-		if j > i+1 { // different names of equal hash
+		if j > i+1 { // different names with the same hash
 			slices.SortFunc(order[i:j], func(p, q uint32) int { return b.compare(p, q) })
 		}
 		i = j

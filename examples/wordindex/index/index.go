@@ -1,10 +1,10 @@
-// Package index holds an index of identifiers: how often each one occurs, and in which files. It knows nothing of Mobula: it is the
-// part of the example that would be the same in any program.
+// Package index builds an index of identifiers, which says how often each identifier occurs and in which files. The
+// package does not depend on Mobula.
 //
-// An Index is made to travel and to be merged. It is a few flat slices of numbers and one of bytes, which cross processes without being
-// converted and are read where they lie, and its entries are in the order of the hashes of their names. A range of hashes is thus a
-// range of entries: to merge a part of several indexes is to read only that part of each, so that tasks which merge different parts of the
-// same indexes share no work.
+// An Index is cheap to send and to merge. It consists of flat slices of numbers and bytes, which another process can
+// read from shared memory without decoding them. Its entries are sorted by the hashes of their names, so a range of
+// hashes is a range of entries. A task that merges one part of several indexes therefore reads only that part of each
+// index.
 package index
 
 import (
@@ -15,26 +15,28 @@ import (
 	"slices"
 )
 
-// Index is an index of some files. Entry i has the name Name(i). An Index that was taken from a running task's argument is a view:
-// nothing here writes to one, or keeps a part of one.
+// Index is an index of some files. Entry i has the name Name(i). An Index in a task's argument may be a view of shared
+// memory. So this package never modifies an Index that it receives, and never keeps a reference into it.
 type Index struct {
-	// Totals sums up the files. Of the parts of an index only the first one has it, so that the sum over all parts is right.
+	// Totals has the counts for all files. If an index is split into parts, only the first part has them, so that the
+	// sum over all parts is correct.
 	Totals Totals
 	// Hashes are the names' hashes. Entries are ordered by hash, and by name among equal hashes.
 	Hashes []uint32
-	// Names has all names, one after the other.
+	// Names has all names, concatenated.
 	Names []byte
 	// NameEnds is where each name ends in Names.
 	NameEnds []uint32
 	// Counts is how often each name occurs.
 	Counts []uint32
-	// Files has the numbers of the files in which the names occur, of one entry after the other, ascending in each.
+	// Files has the numbers of the files in which each name occurs. The lists of all entries are concatenated, and each
+	// list is in ascending order.
 	Files []uint32
 	// FileEnds is where the files of each entry end in Files.
 	FileEnds []uint32
 }
 
-// Totals counts what was read.
+// Totals has the counts for the indexed text.
 type Totals struct {
 	// Files, Bytes and Lines are the size of the text.
 	Files int `json:"files"`
@@ -43,7 +45,7 @@ type Totals struct {
 	// CommentBytes and StringBytes are the parts of Bytes in comments and in literals.
 	CommentBytes int `json:"comment_bytes"`
 	StringBytes  int `json:"string_bytes"`
-	// Identifiers and Keywords are how many of each there were.
+	// Identifiers and Keywords are the numbers of their occurrences.
 	Identifiers int `json:"identifiers"`
 	Keywords    int `json:"keywords"`
 }
@@ -62,19 +64,20 @@ func (t *Totals) Add(other Totals) {
 // Len returns the number of entries.
 func (x *Index) Len() int { return len(x.Hashes) }
 
-// Name returns the name of entry i. It is part of the index.
+// Name returns the name of entry i. The result shares memory with the index.
 func (x *Index) Name(i int) []byte {
 	start, end := span(x.NameEnds, i)
 	return x.Names[start:end]
 }
 
-// FilesOf returns the numbers of the files in which entry i occurs, ascending. They are part of the index.
+// FilesOf returns the numbers of the files in which entry i occurs, in ascending order. The result shares memory with
+// the index.
 func (x *Index) FilesOf(i int) []uint32 {
 	start, end := span(x.FileEnds, i)
 	return x.Files[start:end]
 }
 
-// span returns where item i begins and ends, given where each one ends.
+// span returns the start and the end of item i, given the end offsets of all items.
 func span(ends []uint32, i int) (start, end uint32) {
 	if i > 0 {
 		start = ends[i-1]
@@ -82,7 +85,8 @@ func span(ends []uint32, i int) (start, end uint32) {
 	return start, ends[i]
 }
 
-// Part is a part of every index: one of Of ranges of hashes, of equal size. The zero Part is all of it.
+// Part selects a part of an index. The hashes are divided into Of ranges of equal size, and Number is the selected
+// range, from 0. The zero Part selects the whole index.
 type Part struct{ Number, Of int }
 
 // entries returns the range of x's entries that are in the part.
@@ -125,7 +129,7 @@ func (x *Index) Compare(whole *Index, p Part) error {
 	return nil
 }
 
-// append adds an entry with no files; the caller appends those and calls close.
+// append adds an entry without files. The caller appends the files, and then calls close.
 func (x *Index) append(hash uint32, name []byte) {
 	x.Hashes = append(x.Hashes, hash)
 	x.Names = append(x.Names, name...)
@@ -133,19 +137,19 @@ func (x *Index) append(hash uint32, name []byte) {
 	x.Counts = append(x.Counts, 0)
 }
 
-// close ends the entry that was appended last.
+// close completes the entry that was appended last.
 func (x *Index) close() { x.FileEnds = append(x.FileEnds, uint32(len(x.Files))) }
 
-// grow makes room for entries with names and files of these total lengths.
+// grow allocates the slices for the given numbers of entries, name bytes and file numbers.
 func (x *Index) grow(entries, names, files int) {
 	x.Hashes, x.Counts = make([]uint32, 0, entries), make([]uint32, 0, entries)
 	x.NameEnds, x.FileEnds = make([]uint32, 0, entries), make([]uint32, 0, entries)
 	x.Names, x.Files = make([]byte, 0, names), make([]uint32, 0, files)
 }
 
-// hash returns the hash of a name. It is the same in every process, since indexes that were made in different ones are merged by it;
-// that rules out hash/maphash, which differs from process to process so that nobody can choose colliding keys. Here nobody gains by
-// that: names that collide cost a comparison.
+// hash returns the hash of a name. It must be the same in every process, because indexes from different processes are
+// merged by hash. That rules out hash/maphash, whose seeds are random. A collision is harmless, and only costs a
+// comparison of the names.
 func hash(name []byte) uint32 {
 	const multiplier = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio: odd, and without a pattern in its bits
 	h := uint64(len(name))
@@ -163,7 +167,7 @@ func hash(name []byte) uint32 {
 	return uint32(h>>32) ^ uint32(h)
 }
 
-// mix multiplies to 128 bits and folds them.
+// mix returns the XOR of the two halves of the 128-bit product of a and b.
 func mix(a, b uint64) uint64 {
 	high, low := bits.Mul64(a, b)
 	return high ^ low

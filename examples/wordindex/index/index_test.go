@@ -18,7 +18,7 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/lexer"
 )
 
-// use is what the oracle knows of a name.
+// use is the oracle's entry for a name.
 type use struct {
 	count int
 	files []uint32
@@ -40,7 +40,7 @@ func oracle(files []string) map[string]use {
 	return uses
 }
 
-// names yields the identifiers of a text that are no keywords.
+// names yields the identifiers of a text that are not keywords.
 func names(text string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
 		var l lexer.Lexer
@@ -53,7 +53,7 @@ func names(text string) func(yield func(string) bool) {
 	}
 }
 
-// content returns what an index says, in the oracle's form.
+// content converts an index to the oracle's form.
 func content(x *index.Index) map[string]use {
 	uses := make(map[string]use)
 	for i := range x.Len() {
@@ -62,7 +62,7 @@ func content(x *index.Index) map[string]use {
 	return uses
 }
 
-// build indexes files of which the first has that number.
+// build indexes files, and numbers them from first.
 func build(first int, files []string) *index.Index {
 	b := index.NewBuilder()
 	for i, text := range files {
@@ -71,7 +71,7 @@ func build(first int, files []string) *index.Index {
 	return b.Index()
 }
 
-// texts generates the texts of files: few names, so that files share some.
+// texts generates the texts of files. It uses few different names, so that the files have names in common.
 func texts(least, most int) *rapid.Generator[[]string] {
 	name := rapid.OneOf(
 		rapid.SampledFrom([]string{"a", "b", "err", "Error", "New", "é", "Ünder", "func", "return", "x1", "aVeryLongNameIndeedOfThirtyCharacters"}),
@@ -94,7 +94,7 @@ func TestIndexSaysWhereAndHowOftenEachNameOccurs(t *testing.T) {
 	})
 }
 
-func TestMergedPartsAreTheWhole(t *testing.T) {
+func TestMergedPartsEqualTheWholeIndex(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		files := texts(1, 12).Draw(t, "files")
@@ -114,7 +114,7 @@ func TestMergedPartsAreTheWhole(t *testing.T) {
 				t.Fatal(err)
 			}
 			if again := index.Merge(part, merged); !reflect.DeepEqual(again, merged) {
-				t.Fatal("a part that is merged with nothing changes")
+				t.Fatal("merging a single part has changed it")
 			}
 			entries += merged.Len()
 		}
@@ -124,7 +124,7 @@ func TestMergedPartsAreTheWhole(t *testing.T) {
 	})
 }
 
-func TestBuilderIsAsNewAfterReset(t *testing.T) {
+func TestBuilderIsEmptyAfterReset(t *testing.T) {
 	t.Parallel()
 	b := index.NewBuilder()
 	b.Add(7, []byte(manyNames(100_000)))
@@ -137,11 +137,11 @@ func TestBuilderIsAsNewAfterReset(t *testing.T) {
 		}
 	}
 	if err := first.Compare(build(7, []string{manyNames(100_000)}), index.Part{}); err != nil {
-		t.Errorf("an index changed when its builder went on: %v", err)
+		t.Errorf("an index changed when its builder was reused: %v", err)
 	}
 }
 
-// manyNames returns a text of that many different names: enough that some have equal hashes.
+// manyNames returns a text with n different names. If n is large, some names have equal hashes.
 func manyNames(n int) string {
 	var b strings.Builder
 	for i := range n {
@@ -150,7 +150,7 @@ func manyNames(n int) string {
 	return b.String()
 }
 
-func TestNamesOfEqualHashStayApart(t *testing.T) {
+func TestNamesWithEqualHashesKeepSeparateEntries(t *testing.T) {
 	t.Parallel()
 	// Among 150,000 names, two or three pairs of equal 32-bit hashes are to be expected.
 	text := manyNames(150_000)
@@ -252,7 +252,7 @@ func summaryOracle(x *index.Index, packageOf []uint32, top int) index.Summary {
 	return s
 }
 
-func TestSummaryIsThatOfAllEntriesSorted(t *testing.T) {
+func TestSummaryMatchesAFullSort(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		files := texts(1, 10).Draw(t, "files")
@@ -276,7 +276,7 @@ func TestSummaryIsThatOfAllEntriesSorted(t *testing.T) {
 	})
 }
 
-func TestTotalsCountWhatWasRead(t *testing.T) {
+func TestTotalsCountTheIndexedText(t *testing.T) {
 	t.Parallel()
 	got := build(0, []string{"package p // it\n", "var s = \"x y\"\n"}).Totals
 	want := index.Totals{Files: 2, Bytes: 30, Lines: 2, CommentBytes: 5, StringBytes: 5, Identifiers: 2, Keywords: 2}

@@ -2,8 +2,8 @@ package index
 
 import "bytes"
 
-// Merge returns the part p of the union of several indexes. They must be of different files, and come in the order of the numbers of
-// these. The result shares no memory with them.
+// Merge returns the part p of the union of several indexes. The indexes must cover different files, and must be ordered
+// by their file numbers. The result shares no memory with them.
 func Merge(p Part, from ...*Index) *Index {
 	cursors := make([]cursor, 0, len(from))
 	merged := &Index{}
@@ -18,8 +18,8 @@ func Merge(p Part, from ...*Index) *Index {
 		}
 		cursors = append(cursors, cursor{x: x, at: start, end: end})
 		entries += end - start
-		names += bytesOf(x.NameEnds, start, end)
-		files += bytesOf(x.FileEnds, start, end)
+		names += totalLength(x.NameEnds, start, end)
+		files += totalLength(x.FileEnds, start, end)
 	}
 	merged.grow(entries, names, files)
 	for len(cursors) > 0 {
@@ -34,13 +34,13 @@ func Merge(p Part, from ...*Index) *Index {
 	return merged
 }
 
-// bytesOf returns the total length of the items from start to end, given where each one ends.
-func bytesOf(ends []uint32, start, end int) int {
+// totalLength returns the total length of the items from start to end, given the end offsets of all items.
+func totalLength(ends []uint32, start, end int) int {
 	first, _ := span(ends, start)
 	return int(ends[end-1] - first)
 }
 
-// cursor is an entry of an index that is being merged, and those after it.
+// cursor is the range of an index's entries that remain to be merged.
 type cursor struct {
 	x       *Index
 	at, end int // at < end
@@ -57,8 +57,8 @@ func (c *cursor) same(hash uint32, name []byte) bool {
 	return c.x.Hashes[c.at] == hash && bytes.Equal(c.x.Name(c.at), name)
 }
 
-// take appends the entry of the cursor at least, which no other is less than, with what the cursors after it have on the same
-// name. It returns the cursors that have entries left, in the same order.
+// take appends the entry at cursors[least], which must be the first cursor with the smallest entry. It merges in the
+// entries of later cursors that have the same name. It returns the cursors that have entries left, in the same order.
 func (x *Index) take(cursors []cursor, least int) []cursor {
 	hash, name := cursors[least].x.Hashes[cursors[least].at], cursors[least].x.Name(cursors[least].at)
 	x.append(hash, name)

@@ -7,27 +7,27 @@ import (
 	"unicode/utf8"
 )
 
-// Summary is what an index, or a part of one, says at a glance.
+// Summary has the totals and the top identifiers of an index, or of a part of an index.
 type Summary struct {
-	// Totals sums up the files.
+	// Totals has the counts for all files.
 	Totals Totals
-	// Names is the number of different identifiers, and Single that of those which occur in one file only.
+	// Names is the number of different identifiers. Single is the number of identifiers that occur in only one file.
 	Names, Single int
 	// Frequent are the identifiers that occur most often.
 	Frequent []Entry
-	// Widespread are the identifiers that occur in most packages.
+	// Widespread are the identifiers that occur in the most packages.
 	Widespread []Entry
-	// Exported are the most widespread of those that begin with a capital: what packages have of each other's.
+	// Exported are the most widespread identifiers that begin with a capital letter.
 	Exported []Entry
-	// Longest is the longest identifier; none when there are no identifiers.
+	// Longest has the longest identifier. It is empty if there are no identifiers.
 	Longest []Entry
 }
 
-// Entry is what a summary says of one identifier.
+// Entry describes one identifier in a summary.
 type Entry struct {
 	// Name is the identifier.
 	Name string `json:"name"`
-	// Count is how often it occurs, in how many Files and Packages.
+	// Count is how often it occurs. Files and Packages count the files and packages in which it occurs.
 	Count    int `json:"count"`
 	Files    int `json:"files"`
 	Packages int `json:"packages"`
@@ -51,7 +51,7 @@ func Summarise(x *Index, packageOf []uint32, top int) Summary {
 	return s
 }
 
-// Combine returns the summary of an index of which the parts were summarised.
+// Combine merges the summaries of all parts into the summary of the whole index.
 func Combine(top int, parts ...Summary) Summary {
 	var s Summary
 	for _, p := range parts {
@@ -66,7 +66,7 @@ func Combine(top int, parts ...Summary) Summary {
 	return s
 }
 
-// rank offers an entry to every list.
+// rank inserts an entry into each list in which it ranks high enough.
 func (s *Summary) rank(top int, e *Entry) {
 	offer(&s.Frequent, top, e, byCount)
 	offer(&s.Widespread, top, e, byPackages)
@@ -76,14 +76,14 @@ func (s *Summary) rank(top int, e *Entry) {
 	offer(&s.Longest, 1, e, byLength)
 }
 
-// offerAll offers entries to a list.
+// offerAll calls offer for each entry.
 func offerAll(list *[]Entry, top int, entries []Entry, order func(a, b *Entry) int) {
 	for i := range entries {
 		offer(list, top, &entries[i], order)
 	}
 }
 
-// offer puts an entry into a list, which is in order and at most top long, if it belongs there.
+// offer inserts an entry into a sorted list, and keeps only the first top entries.
 func offer(list *[]Entry, top int, e *Entry, order func(a, b *Entry) int) {
 	n := len(*list)
 	if top == 0 || n == top && order(&(*list)[n-1], e) < 0 {
@@ -94,7 +94,7 @@ func offer(list *[]Entry, top int, e *Entry, order func(a, b *Entry) int) {
 	*list = (*list)[:min(n+1, top)]
 }
 
-// The orders end with the name, which no two entries share, so that a list does not depend on the order of what it was offered.
+// These orders break ties by the name, which is unique. So a list does not depend on the order of insertion.
 
 func byCount(a, b *Entry) int {
 	return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Name, b.Name))

@@ -1,6 +1,5 @@
-// Package lexer finds the identifiers of Go source text, at a gigabyte in a few seconds. It knows just enough of the language to keep
-// apart what looks like a name and is none: comments, strings, runes and numbers. It takes any bytes; text that is not valid Go gives
-// some identifiers and no error.
+// Package lexer quickly finds the identifiers in Go source text. It knows just enough of the language to skip comments,
+// strings, runes and numbers. It accepts any bytes, and reports no error for text that is not valid Go.
 package lexer
 
 import (
@@ -9,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// class says what a byte can begin.
+// class is the kind of token that a byte can start.
 type class uint8
 
 const (
@@ -47,16 +46,16 @@ var classes = func() (t [256]class) {
 type Lexer struct {
 	src []byte
 	pos int
-	// CommentBytes is the length of the comments that were passed, with what marks them.
+	// CommentBytes is the length of the comments that were skipped so far, including their markers.
 	CommentBytes int
-	// StringBytes is the length of the strings and runes that were passed, with their quotes.
+	// StringBytes is the length of the strings and runes that were skipped so far, including their quotes.
 	StringBytes int
 }
 
 // Reset makes the lexer read src from its beginning, and sets its counts to zero.
 func (l *Lexer) Reset(src []byte) { *l = Lexer{src: src} }
 
-// Next returns the next identifier or keyword, which is a part of the text, or nil at the end of the text.
+// Next returns the next identifier or keyword as a slice of the text, or nil at the end of the text.
 func (l *Lexer) Next() []byte {
 	for l.pos < len(l.src) {
 		start := l.pos
@@ -93,7 +92,7 @@ func (l *Lexer) Next() []byte {
 	return nil
 }
 
-// identifier returns the identifier from start, of which the bytes before end are known to be part.
+// identifier returns the identifier that begins at start. The caller has already checked the bytes before end.
 func (l *Lexer) identifier(start, end int) []byte {
 	src := l.src
 	for end < len(src) {
@@ -154,7 +153,8 @@ func digits(src []byte, i int, hex bool) int {
 	return i
 }
 
-// literal returns the end of the string or rune that begins at i. One that is not closed ends with its line, a raw string with the text.
+// literal returns the end of the string or rune that begins at i. An unterminated literal ends at the end of its line.
+// An unterminated raw string ends at the end of the text.
 func literal(src []byte, i int) int {
 	mark := src[i]
 	i++
@@ -171,7 +171,7 @@ func literal(src []byte, i int) int {
 		case '\n':
 			return i
 		case '\\':
-			i++ // what follows does not close it
+			i++ // skips the escaped character
 		}
 		i++
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/examples/wordindex/lexer"
 )
 
-// identifiers returns all that the lexer finds in a text.
+// identifiers returns all names that the lexer finds in a text.
 func identifiers(text string) (found []string, l lexer.Lexer) {
 	l.Reset([]byte(text))
 	for name := l.Next(); name != nil; name = l.Next() {
@@ -33,23 +33,23 @@ func TestLexerFindsIdentifiersAndNothingElse(t *testing.T) {
 		"nothing":                  {},
 		"names and keywords":       {text: "func f(x_1 int) { return _ }", want: "func f x_1 int return _"},
 		"selectors":                {text: "a.b.c[d]", want: "a b c d"},
-		"other letters":            {text: "größe := 世界 + é1", want: "größe 世界 é1"},
-		"other characters":         {text: "a→b €", want: "a b"},
+		"non-ASCII letters":        {text: "größe := 世界 + é1", want: "größe 世界 é1"},
+		"non-ASCII symbols":        {text: "a→b €", want: "a b"},
 		"byte order mark":          {text: "\ufeffpackage p", want: "package p"},
 		"line comment":             {text: "a // b c\nd", want: "a d", comments: len("// b c")},
 		"comment at the end":       {text: "a //", want: "a", comments: 2},
 		"block comment":            {text: "a /* b\n** c */ d", want: "a d", comments: len("/* b\n** c */")},
-		"block comment that is no": {text: "a /*/ b", want: "a", comments: len("/*/ b")},
+		"unterminated /*/ comment": {text: "a /*/ b", want: "a", comments: len("/*/ b")},
 		"division":                 {text: "a/b /c/", want: "a b c"},
 		"string":                   {text: `a "b // c" d`, want: "a d", strings: len(`"b // c"`)},
 		"escaped quote":            {text: `a "\"b\\" c '\'' d`, want: "a c d", strings: len(`"\"b\\"'\''`)},
 		"raw string":               {text: "a `b\\` c `\"\nd` e", want: "a c e", strings: len("`b\\``\"\nd`")},
-		"string without an end":    {text: "a \"b\nc 'd\ne `f\ng", want: "a c e", strings: len("\"b'd`f\ng")},
+		"unterminated strings":     {text: "a \"b\nc 'd\ne `f\ng", want: "a c e", strings: len("\"b'd`f\ng")},
 		"escape at the end":        {text: `a "\`, want: "a", strings: 2},
 		"decimal numbers":          {text: "1 1_000 1.5 .5 1.e3 1E+3 2i a", want: "a"},
 		"other numbers":            {text: "0x_1Fe 0XAp-1i 0b11 0o17 0x1.8p3 a", want: "a"},
 		"number and name":          {text: "1.String() x[0:n]", want: "String x n"},
-		"number that goes on":      {text: "0x1Fg 12ab", want: "g ab"},
+		"letters after a number":   {text: "0x1Fg 12ab", want: "g ab"},
 		"not UTF-8":                {text: "a\xffb \xe4\xb8", want: "a b"},
 		"zero bytes":               {text: "a\x00b", want: "a b"},
 	}
@@ -67,7 +67,7 @@ func TestLexerFindsIdentifiersAndNothingElse(t *testing.T) {
 	}
 }
 
-// scanned returns what the standard library's scanner finds; false when the text is not valid for it.
+// scanned returns the names that the standard library's scanner finds, and whether the scanner accepts the text.
 func scanned(text []byte) (found []string, valid bool) {
 	var s scanner.Scanner
 	files := token.NewFileSet()
