@@ -16,8 +16,9 @@ const (
 	collectorPauseMax = 32
 )
 
-// handleCollector frees the resources of actors that a Go program has dropped. Such a program releases a handle only when its garbage collector
-// runs, and an idle program collects only every two minutes. So while work waits, the node asks the Go programs whose actors hold resources to collect.
+// handleCollector frees the resources of actors that a Go or TypeScript program has dropped. Such a program releases a
+// handle only when its garbage collector runs, and an idle program may not collect for minutes. So while work waits,
+// the node asks the programs whose actors hold resources to collect.
 //
 // Only the goroutine of run uses the fields that are not components.
 type handleCollector struct {
@@ -67,15 +68,20 @@ func (hc *handleCollector) check() {
 	hc.waited, hc.pause = 0, min(max(2, 2*hc.pause), collectorPauseMax)
 	jobs := make(map[*job]bool)
 	for a := range hc.actors.values() {
-		if a.State() == lifecycle.Alive && !a.retained && a.job.language == mobulav1.Language_LANGUAGE_GO && a.tmpl.reservesResources() {
+		if a.State() == lifecycle.Alive && !a.retained && dropsHandlesLate(a.job.language) && a.tmpl.reservesResources() {
 			jobs[a.job] = true
 		}
 	}
 	for _, s := range hc.loop.allSessions() {
-		if jobs[s.job] && (s.worker == nil || s.worker.language == mobulav1.Language_LANGUAGE_GO) {
+		if jobs[s.job] && (s.worker == nil || dropsHandlesLate(s.worker.language)) {
 			hc.loop.send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect)) // A peer passes it on to its clients of the job.
 		}
 	}
+}
+
+// dropsHandlesLate reports whether a language drops a handle only when its garbage collector runs.
+func dropsHandlesLate(language mobulav1.Language) bool {
+	return language == mobulav1.Language_LANGUAGE_GO || language == mobulav1.Language_LANGUAGE_TYPESCRIPT
 }
 
 // workWaits reports whether a task, an actor or a placement group is queued.

@@ -134,6 +134,13 @@ test("a restarted actor has a new state, and repeats an interrupted call on requ
   mobula.kill(probe);
 });
 
+test("an actor without a handle stops, and frees its CPUs for waiting work", async () => {
+  const useAndDrop = () => mobula.get(remote.RemoteAccount.options({ numCpus: 2 }).remote("Ann").pid.remote());
+  const pid = await useAndDrop();
+  assert.equal(await mobula.get(remote.square.remote(2), { timeoutMs: 60_000 }), 4);
+  await eventually("the actor's process has exited", () => !lives(pid));
+});
+
 test("a task that is cancelled is notified by its signal", async () => {
   for (const how of ["cancel", "signal"] as const) {
     const file = join(directory, how);
