@@ -9,7 +9,7 @@ NOT_REMOTE = {
     ],
     "They test commands or start nodes with commands, and then use the node's directory or its HTTP port.": [
         "test_package*.py", "test_ray_start.py", "test_standing_node.py", "test_submissions*.py", "test_inspect.py", "test_autoscaler.py",
-        "switch/*",
+        "switch/*", "test_other_user.py", "test_first_program.py::test_a_programs_own_node_has_the_version_of_its_binary",
         "test_other_nodes.py", "test_reclaiming.py", "test_runtime_env_conda.py", "test_cluster_sharing.py", "test_redeploy.py",
     ],
     "They test the options of a node that init starts, which a remote driver refuses.": ["test_dashboard_options.py", "test_metrics_port.py"],
