@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-FRISKY = "frisky==0.7.2"
-MONARCH = "torchmonarch==0.7.0"
-
 
 def start_frisky(workers: int) -> Any:
     """Returns a local cluster whose workers have one thread each."""

@@ -19,9 +19,27 @@ extra:
     CONTRIBUTING.md: contributing.md
     tests/bench/results/README.md: benchmarks/index.md
     tests/bench/results/workloads.md: benchmarks/workloads.md
-    tests/bench/results/two-cores-shared.md: benchmarks/go.md
-    tests/bench/results/python-two-cores-shared.md: benchmarks/python.md
-    tests/bench/results/libraries-two-cores-shared.md: benchmarks/libraries.md
+    tests/bench/results/ai.md: benchmarks/ai.md
+    tests/bench/results/python.md: benchmarks/python.md
+    tests/bench/results/golang.md: benchmarks/golang.md
+    tests/bench/results/typescript.md: benchmarks/typescript.md
+    tests/bench/results/polling.md: benchmarks/polling.md
+    tests/bench/results/scaling.md: benchmarks/scaling.md
+    tests/bench/results/simulation.md: benchmarks/simulation.md
+    tests/bench/results/latency.md: benchmarks/latency.md
+    tests/bench/results/transfers.md: benchmarks/transfers.md
+    tests/bench/results/sharing.md: benchmarks/sharing.md
+    tests/bench/results/remote.md: benchmarks/remote.md
+    tests/bench/results/submissions.md: benchmarks/submissions.md
+    tests/bench/results/autoscaler.md: benchmarks/autoscaler.md
+    tests/bench/results/dashboard.md: benchmarks/dashboard.md
+    tests/bench/results/data.md: benchmarks/data.md
+    tests/bench/results/embedding.md: benchmarks/embedding.md
+    tests/bench/results/resume.md: benchmarks/resume.md
+    tests/bench/results/train.md: benchmarks/train.md
+    tests/bench/results/tune.md: benchmarks/tune.md
+    tests/bench/results/serve.md: benchmarks/serve.md
+    tests/bench/results/rl.md: benchmarks/rl.md
   # A page that is missing from `nav` is added to the section of its folder, or else to the last of these sections.
   sections:
     adr/: Design decisions
@@ -187,10 +205,28 @@ nav:
       - python/coming-from-ray.md
       - Benchmarks:
           - Overview: benchmarks/index.md
-          - Tasks that do work: benchmarks/workloads.md
-          - Go: benchmarks/go.md
-          - Python: benchmarks/python.md
-          - Libraries: benchmarks/libraries.md
+          - benchmarks/workloads.md
+          - benchmarks/ai.md
+          - benchmarks/python.md
+          - benchmarks/golang.md
+          - benchmarks/typescript.md
+          - benchmarks/polling.md
+          - benchmarks/scaling.md
+          - benchmarks/simulation.md
+          - benchmarks/latency.md
+          - benchmarks/transfers.md
+          - benchmarks/sharing.md
+          - benchmarks/remote.md
+          - benchmarks/submissions.md
+          - benchmarks/autoscaler.md
+          - benchmarks/dashboard.md
+          - benchmarks/data.md
+          - benchmarks/embedding.md
+          - benchmarks/resume.md
+          - benchmarks/train.md
+          - benchmarks/tune.md
+          - benchmarks/serve.md
+          - benchmarks/rl.md
           - internals/scaling.md
       - changelog.md
       - upgrading.md

@@ -31,6 +31,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@cd tools/api && ../../.venv/bin/mypy --strict check.py
 	@cd tools/release && ../../.venv/bin/mypy --strict .
 	@cd tools/stages && ../../.venv/bin/mypy --strict run.py
+	@cd tests/bench && ../../.venv/bin/mypy --strict runner
 	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.bin/mypy-image .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python

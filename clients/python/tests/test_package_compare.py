@@ -121,19 +121,3 @@ def test_bench_measures_what_only_a_new_process_shows(binary: str) -> None:
 def test_bench_says_why_a_new_process_failed() -> None:
     with pytest.raises(RuntimeError, match=r"(?s)line.*exited with status 1 on no_such_ray.*ModuleNotFoundError"):
         bench._measure_program("no_such_ray", ("line",), "first_result", 1)
-
-
-def test_both_are_measured_in_turn_and_a_line_that_fails_is_said_to(binary: str, tmp_path: Path) -> None:
-    script = Path(__file__).resolve().parents[3] / "tests" / "bench" / "beside_ray.py"
-    rows = tmp_path / "rows.json"
-    command = [sys.executable, str(script), "--ray-python", sys.executable, "--only", "start to first", "--json", str(rows)]
-    environment = {**os.environ, "PYTHONPATH": str(tmp_path)}  # a Ray that cannot start
-    (tmp_path / "ray.py").write_text("def remote(f): return f\ndef init(): raise SystemExit('no Ray here')\n")
-    ended = subprocess.run(command, capture_output=True, text=True, env=environment)
-    assert ended.returncode == 1, ended.stderr
-    assert "no Ray here" in ended.stderr
-    (row,) = json.loads(rows.read_text())
-    assert row["name"] == "start to first result (s)"
-    assert row["mobula"] > 0
-    assert row["ray"] is None
-    assert "| failed |" in ended.stdout

@@ -1,14 +1,15 @@
-// Calls per second from Node.js to an actor of Go, one at a time and pipelined, by name and through generated stubs: `make bench-typescript`.
-import { loadavg } from "node:os";
+// Calls per second from Node.js to an actor of Go, one at a time and pipelined, by name and through generated stubs.
+// `make bench SUITES=typescript` runs it. It is stored here so that the generated stubs can import this package by its name.
+import { appendFileSync } from "node:fs";
 
 import { Account } from "../build/stubs/actors.js";
 import * as mobula from "../dist/index.js";
 
-const ROUNDS = 101;
+const ROUNDS = process.env.BENCH_QUICK === "1" ? 1 : 15;
 const PIPELINED = 20_000;
 const ROUND_MS = 100;
 
-const program = process.argv[2] ?? "clients/typescript/build/actors";
+const program = process.argv[2];
 mobula.stubs.goProgram(program);
 await mobula.init({ address: "", numCpus: 2 });
 const ways = {
@@ -27,10 +28,11 @@ async function pipelined(deposit) {
   return (await mobula.get(Array.from({ length: PIPELINED }, () => deposit.remote(1)))).length;
 }
 
-const median = (figures) => figures.toSorted((a, b) => a - b)[Math.floor(figures.length / 2)];
+function record(table, name, column, unit, values) {
+  appendFileSync(process.env.BENCH_SAMPLES, `${JSON.stringify({ table, case: `Node.js, ${name}`, column, unit, values })}\n`);
+}
 
-console.log("| line | calls/s | µs of processor time in Node.js | of the rate by name in the same round |\n|---|--:|--:|--:|");
-for (const measure of [oneAtATime, pipelined]) {
+for (const [name, measure] of Object.entries({ "one at a time": oneAtATime, pipelined })) {
   const lines = Object.entries(ways).map(([way, deposit]) => ({ way, deposit, rates: [], costs: [] }));
   for (const { deposit } of lines) await measure(deposit); // once for the compiler
   for (let round = 0; round < ROUNDS; round++) {
@@ -43,8 +45,7 @@ for (const measure of [oneAtATime, pipelined]) {
     }
   }
   for (const { way, rates, costs } of lines) {
-    const ratio = median(rates.map((rate, round) => rate / lines[0].rates[round])).toFixed(3);
-    console.log(`| ${measure.name}, ${way} | ${Math.round(median(rates)).toLocaleString("en")} | ${median(costs).toFixed(1)} | ${ratio} |`);
+    record("calls", name, way, "/s", rates);
+    record("cpu", name, way, "µs", costs);
   }
 }
-console.log(`\nMedians of ${ROUNDS} rounds in turn. Node.js ${process.version}, load of the machine ${loadavg()[0].toFixed(1)}`);

@@ -1,15 +1,11 @@
-"""One interface to the systems that the workloads run on. Each adapter runs in a Python that has its system."""
+"""One interface to the systems that the workloads run on."""
 
 from __future__ import annotations
 
 import importlib
-import sys
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import peers
 
@@ -68,10 +64,9 @@ class Monarch:
 
 
 SYSTEMS: dict[str, Callable[[], Any]] = {
-    "mobula": partial(RayApi, "mobula"),
-    "mobula-no-polling": partial(RayApi, "mobula"),
-    "ray": partial(RayApi, "ray"),
-    "ray-zero-copy": partial(RayApi, "ray", read_only=True),
-    "frisky": Frisky,
-    "monarch": Monarch,
+    "Mobula": partial(RayApi, "mobula"),
+    "Ray": partial(RayApi, "ray"),
+    "Ray, zero-copy": partial(RayApi, "ray", read_only=True),
+    "Frisky": Frisky,
+    "Monarch": Monarch,
 }

@@ -1,9 +1,7 @@
-"""Times workloads in the driver's process, checks their results, and prints their figures for `run.py`."""
+"""Times workloads in the driver's process, checks their results, and records their figures."""
 
 from __future__ import annotations
 
-import argparse
-import json
 import os
 import time
 from collections.abc import Callable, Mapping
@@ -12,8 +10,19 @@ from pathlib import Path
 from typing import Any
 
 from adapters import SYSTEMS, WORKERS
+from sample import SYSTEM, record
 
 Figures = dict[str, float]
+TITLES = {
+    "weights": "A state dict of 200 MB is put five times, and four tasks get it each time",
+    "writes": "That state dict, with tasks that write to every page",
+    "actors": "Eight actors that use torch start and answer",
+    "max-calls": "Eight torch tasks with `max_calls=1`",
+    "tensors": "2,000 calls with two small tensors",
+    "dataclass": "2,000 calls with an instance of a dataclass from the script",
+    "options": "4,000 calls, each with its own `.options(name=…)`",
+    "calls": "5,000 actor calls, one at a time",
+}
 
 
 def processes() -> list[Path]:
@@ -68,17 +77,19 @@ def start_workers(system: Any, argument: object) -> None:
         pass
 
 
-def main(workloads: Mapping[str, Callable[[Any], Figures]]) -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("system", choices=SYSTEMS)
-    parser.add_argument("workloads", nargs="+", choices=workloads)
-    options = parser.parse_args()
+def run(workloads: Mapping[str, Callable[[Any], Figures]], names: tuple[str, ...]) -> None:
+    """Starts the system, and measures the named workloads."""
     start = time.perf_counter()
-    system = SYSTEMS[options.system]()
+    system = SYSTEMS[SYSTEM]()
     start_seconds = time.perf_counter() - start
     try:
-        for name in options.workloads:
+        for name in names:
             figures = workloads[name](system)
-            print("figures:", json.dumps({"workload": name, "with_start": start_seconds + figures["seconds"], **figures}), flush=True)
+            record("times", TITLES[name], "s", figures["seconds"])
+            if name == "actors":
+                record("times", "Those actors, including the system's start", "s", start_seconds + figures["seconds"])
+                record("times", "The memory of those actors and their system", "GB", figures["memory"])
+            if name != "max-calls":  # Its workers exit, so their CPU time is unknown.
+                record("cpu", TITLES[name], "s", figures["cpu"])
     finally:
         system.close()

@@ -1,4 +1,4 @@
-"""The workloads of a script that imports torch: ``python with_torch.py SYSTEM WORKLOAD...``."""
+"""The workloads of a script that imports torch."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from functools import partial
 from typing import Any
 
 import torch
-from measuring import Figures, main, pss_gigabytes, start_workers, timed
+from measuring import Figures, pss_gigabytes, run, start_workers, timed
+from sample import QUICK, main
 
-LAYERS, WIDTH = 50, 1000
+LAYERS, WIDTH = 2 if QUICK else 50, 1000
 """Fifty square matrices of float32 have 200 MB."""
 VERSIONS, READERS = 5, 4
 PAGE_ELEMENTS = 4096 // 4
-PROCESSES = 8
+PROCESSES = 2 if QUICK else 8
 
 State = dict[str, torch.Tensor]
 
@@ -95,12 +96,16 @@ def add(left: torch.Tensor, right: torch.Tensor) -> torch.Tensor:
 
 
 def tensors(system: Any) -> Figures:
-    pairs = [(torch.rand(16), torch.rand(16)) for _ in range(2_000)]
+    pairs = [(torch.rand(16), torch.rand(16)) for _ in range(20 if QUICK else 2_000)]
     expected = torch.stack([add(*pair) for pair in pairs])
     submit = system.task(add)
     start_workers(system, torch.ones(1))
     return timed(lambda: system.get([submit(*pair) for pair in pairs]), lambda got: torch.equal(torch.stack(got), expected))
 
 
+def measure(*names: str) -> None:
+    run({"weights": weights, "writes": writes, "actors": actors, "max-calls": max_calls, "tensors": tensors}, names)
+
+
 if __name__ == "__main__":
-    main({"weights": weights, "writes": writes, "actors": actors, "max-calls": max_calls, "tensors": tensors})
+    main(measure)

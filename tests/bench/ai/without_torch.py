@@ -1,9 +1,10 @@
-"""The workloads of a script that does not import torch: ``python without_torch.py SYSTEM WORKLOAD...``."""
+"""The workloads of a script that does not import torch."""
 
 from dataclasses import dataclass
 from typing import Any
 
-from measuring import Figures, main, start_workers, timed
+from measuring import Figures, run, start_workers, timed
+from sample import QUICK, main
 
 
 @dataclass
@@ -18,7 +19,7 @@ def distance(config: Config) -> float:
 
 
 def instances(system: Any) -> Figures:
-    configs = [Config(f"trial {i}", 0.5, i) for i in range(2_000)]
+    configs = [Config(f"trial {i}", 0.5, i) for i in range(20 if QUICK else 2_000)]
     submit = system.task(distance)
     start_workers(system, None)
     return timed(lambda: system.get([submit(config) for config in configs]), lambda got: got == list(map(distance, configs)))
@@ -29,7 +30,7 @@ def double(number: int) -> int:
 
 
 def options(system: Any) -> Figures:
-    remote, numbers = system.ray.remote(double), range(4_000)
+    remote, numbers = system.ray.remote(double), range(20 if QUICK else 4_000)
     start_workers(system, None)
     return timed(lambda: system.get([remote.options(name=f"call {i}").remote(i) for i in numbers]), lambda got: got == list(map(double, numbers)))
 
@@ -46,9 +47,13 @@ class Simulator:
 def calls(system: Any) -> Figures:
     (step,) = system.actors(Simulator, 1)
     system.get(step(0))  # waits for the process
-    positions = list(range(1, 5_001))
+    positions = list(range(1, 20 if QUICK else 5_001))
     return timed(lambda: [system.get(step(1)) for _ in positions], lambda got: got == positions)
 
 
+def measure(*names: str) -> None:
+    run({"dataclass": instances, "options": options, "calls": calls}, names)
+
+
 if __name__ == "__main__":
-    main({"dataclass": instances, "options": options, "calls": calls})
+    main(measure)

@@ -1,4 +1,4 @@
-// Command scaling is the Go driver of tests/bench/scaling.py. It connects to the node in its first argument, and prints a line. It then
+// Command scaling is the Go driver of measure.py. It connects to the node in its first argument, and prints a line. It then
 // reads workloads from standard input, as JSON, and prints the seconds that each one takes.
 package main
 

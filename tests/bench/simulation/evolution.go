@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
 	"time"
@@ -151,23 +150,24 @@ func (t tree) create(ctx context.Context, c *cluster) ([][]byte, error) {
 	})
 }
 
-// evolve creates the tree, and prints a row for each generation.
-func (t tree) evolve(ctx context.Context, c *cluster, out io.Writer) error {
+// evolve creates the tree, and records a row for each generation.
+func (t tree) evolve(ctx context.Context, c *cluster, out recorder) error {
 	var aggregators [][]byte
 	u, err := c.measure(func() (err error) { aggregators, err = t.create(ctx, c); return err })
 	if err != nil {
 		return fmt.Errorf("create the tree: %w", err)
 	}
 	workers, r := t.aggregators*t.fanOut, request{Rollout: t.rollout}
-	if _, err := fmt.Fprintf(out, "\nEvolution Strategies: %d workers on %d nodes, below %d aggregators, with rollouts of %v\n\n"+
-		"| step | loss | seconds | CPU: all nodes, s | control plane, s | lock: driver's node, ms | busiest other node, ms |\n|---|--:|--:|--:|--:|--:|--:|\n",
-		workers, c.nodes, t.aggregators, t.rollout); err != nil {
-		return err
-	}
 	method := c.driver.register(mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, aggregatorMethod, nil)
 	for generation, step := 0, "creation"; ; generation++ {
-		if _, err := fmt.Fprintf(out, "| %s | %.4f | %.2f | %.2f | %.2f | %.2f | %.2f |\n", step, r.Parameters.loss(), u.elapsed.Seconds(),
-			(u.owner.CPU + u.executors.CPU).Seconds(), u.control.CPU.Seconds(), u.owner.Held.Seconds()*1e3, u.executors.HeldMax.Seconds()*1e3); err != nil {
+		if err := out.row("evolution", step, []figure{
+			{"Loss", "", r.Parameters.loss()},
+			{"Time", "s", u.elapsed.Seconds()},
+			{"CPU time of all nodes", "s", (u.owner.CPU + u.executors.CPU).Seconds()},
+			{"CPU time of the control plane", "s", u.control.CPU.Seconds()},
+			{"Lock of the driver's node", "ms", u.owner.Held.Seconds() * 1e3},
+			{"Lock of the busiest other node", "ms", u.executors.HeldMax.Seconds() * 1e3},
+		}); err != nil {
 			return err
 		}
 		if generation == generations {

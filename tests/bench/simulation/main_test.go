@@ -1,9 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/bench/sample"
 )
 
 func TestMain(m *testing.M) {
@@ -20,26 +23,16 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 		t.Skip("it starts six processes")
 	}
 	var out strings.Builder
-	if err := run(strings.Fields("-nodes 2 -empty 1000 -length 20ms -workers 32 -fan-out 16"), &out); err != nil {
+	record := func(c sample.Cell) error {
+		_, err := fmt.Fprintln(&out, c.Table, c.Case, c.Column, c.Values)
+		return err
+	}
+	if err := run(t.Context(), sizesOf(true), record); err != nil {
 		t.Fatal(err)
 	}
-	for _, row := range []string{"| 20ms | 2 |", "| empty | 2 |", "| creation | 64.0000 |", "| generation 4 |"} {
+	for _, row := range []string{"sleeping Executor nodes: 2", "empty Executor nodes: 2", "creation Loss [64]", "generation 4"} {
 		if !strings.Contains(out.String(), row) {
 			t.Errorf("the row %q is missing in:\n%s", row, &out)
-		}
-	}
-}
-
-func TestWrongArgumentsAreRefusedBeforeAnyMeasurement(t *testing.T) {
-	t.Parallel()
-	for args, want := range map[string]string{
-		"-workers 0 -nodes 1 2": `unexpected argument "2"`,
-		"-workers 0 -nodes 1,x": `"x" is not a number`,
-		"-workers 16":           "which is 256",
-	} {
-		var out strings.Builder
-		if err := run(strings.Fields(args), &out); err == nil || !strings.Contains(err.Error(), want) || out.Len() > 0 {
-			t.Errorf("%s: got the error %v and the output %q", args, err, out.String())
 		}
 	}
 }

@@ -1,16 +1,20 @@
-// Command workloads runs the workloads of systems.py in Go. Its arguments are their names. It prints one JSON line for each, which run.py reads.
+// Command workloads runs the workloads of measure.py in Go. Its arguments are their names.
 package main
 
 import (
 	"context"
+	_ "embed"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/bench/sample"
 )
 
 const (
@@ -18,6 +22,11 @@ const (
 	// sweep is the ideal duration of one measurement in the search for the smallest efficient task.
 	sweep = 200 * time.Millisecond
 )
+
+// titlesJSON maps the name of a workload to the title of its row. measure.py reads the same file.
+//
+//go:embed titles.json
+var titlesJSON string
 
 // pattern runs a number of tasks of one length, and returns how long that took.
 type pattern func(ctx context.Context, tasks int, length time.Duration) (time.Duration, error)
@@ -38,15 +47,22 @@ func run(ctx context.Context, names []string) error {
 	if _, err := independent(ctx, 20, 20*time.Millisecond); err != nil {
 		return fmt.Errorf("start the workers: %w", err)
 	}
+	var titles map[string]string
+	if err := json.Unmarshal([]byte(titlesJSON), &titles); err != nil {
+		return fmt.Errorf("read the titles: %w", err)
+	}
 	for _, name := range names {
 		took, err := measure(ctx, name)
-		seconds := took.Seconds()
+		cell := sample.Cell{Table: "times", Case: titles[name], Column: sample.System(), Unit: "s", Values: []float64{took.Seconds()}}
+		if strings.HasPrefix(name, "metg") {
+			cell.Table, cell.Unit, cell.Values = "metg", "µs", []float64{took.Seconds() * 1e6}
+		}
 		if errors.Is(err, errNeverEfficient) {
-			seconds = math.NaN() // The other figures of the run are still valid.
+			cell.Values = nil // The other figures of the run are still valid.
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if _, err := fmt.Fprintf(os.Stdout, "figures: {\"workload\": %q, \"seconds\": %g}\n", name, seconds); err != nil {
+		if err := sample.Record(cell); err != nil {
 			return err
 		}
 	}

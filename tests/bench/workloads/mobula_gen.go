@@ -198,7 +198,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/workloads", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/workloads","name":"workloads","doc":"Command workloads runs the workloads of systems.py in Go. Its arguments are their names. It prints one JSON line for each, which run.py reads.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/workloads","name":"workloads","doc":"Command workloads runs the workloads of measure.py in Go. Its arguments are their names.","functions":[
 {"name":"Burn","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Burn","doc":"Burn uses that much CPU time, so time without a CPU does not count as work. It returns the length of the longest chain of tasks up to this one.","parameters":[{"name":"d","type":{"kind":"KIND_DURATION"}},{"name":"left","type":{"kind":"KIND_INT","bits":64}},{"name":"right","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Score","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Score","doc":"Score returns the records with their scores.","parameters":[{"name":"records","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Record"}}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Record"}}}]}],"actors":[
 {"name":"Simulator","id":"github.com/mobula-dev/mobula/tests/bench/workloads.Simulator","doc":"Simulator is an actor that is stepped by one call at a time.","constructors":[

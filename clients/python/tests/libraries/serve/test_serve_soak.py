@@ -60,7 +60,7 @@ def kill_one():
 @pytest.mark.timeout(SECONDS + 600)
 def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
     generator = tmp_path / "httpload"
-    subprocess.run(["go", "build", "-o", generator, "./tests/bench/httpload"], cwd=Path(__file__).parents[5], check=True)
+    subprocess.run(["go", "build", "-o", generator, "./tests/bench/serve/httpload"], cwd=Path(__file__).parents[5], check=True)
     serve.run(application())
     (controller,) = pids("ServeController")
     watched = {"controller": controller, "proxy": children(pids("ServeProxy")[0])[0], "node": children(os.getpid())[0]}

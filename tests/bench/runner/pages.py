@@ -1,0 +1,70 @@
+"""Fills the generated blocks of the result pages and of the README from the recorded results.
+
+A block begins with one of these comments, and ends with ``<!-- end bench -->``::
+
+    <!-- bench SUITE -->                                    the description of the run, with its failures
+    <!-- bench SUITE TABLE [peer=NAME] [columns="A;B"] -->  a table
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import Path
+
+from . import tables
+from .results import Result, load
+
+RESULTS = Path("tests/bench/results")
+BLOCK = re.compile(r"<!-- bench ([^\n]+) -->\n.*?<!-- end bench -->", re.DOTALL)
+
+
+def recorded(root: Path) -> dict[str, Result]:
+    """Returns the recorded results of a checkout by suite."""
+    return {result.suite: result for path in sorted((root / RESULTS).glob("*.json")) for result in load(path)}
+
+
+def parse(marker: str) -> tuple[str, str | None, list[str] | None, str | None]:
+    """Returns the suite, the table, the columns and the peer that a block asks for."""
+    suite, *words = shlex.split(marker)
+    options = dict(word.split("=", 1) for word in words[1:])
+    return suite, words[0] if words else None, options["columns"].split(";") if "columns" in options else None, options.get("peer")
+
+
+def generate(root: Path) -> dict[Path, str]:
+    """Returns the text that each page should have."""
+    results = recorded(root)
+
+    def fill(block: re.Match[str]) -> str:
+        suite, name, columns, peer = parse(block[1])
+        if suite not in results:
+            text = "No run is recorded."
+        else:
+            text = tables.table(results[suite], name, columns, peer) if name else tables.description(results[suite])
+        return f"<!-- bench {block[1]} -->\n\n{text}\n\n<!-- end bench -->"
+
+    return {path: BLOCK.sub(fill, path.read_text()) for path in (root / "README.md", *sorted((root / RESULTS).glob("*.md")))}
+
+
+def write(root: Path) -> None:
+    """Updates the generated blocks."""
+    for path, text in generate(root).items():
+        path.write_text(text)
+
+
+def problems(root: Path) -> list[str]:
+    """Reports stale pages, samples that no page shows, and results from different machines."""
+    results, pages = recorded(root), generate(root)
+    stale = [path.relative_to(root) for path, text in pages.items() if path.read_text() != text]
+    found = [f"{path} differs from the results: run `make bench BENCH_FLAGS=--pages`" for path in stale]
+    if len(machines := sorted({result.machine for result in results.values()})) > 1:
+        found.append(f"the results are from different machines: {'; '.join(machines)}")
+    for suite, result in results.items():
+        markers = map(parse, BLOCK.findall(pages.get(root / RESULTS / f"{suite}.md", "")))
+        shown = [(name, columns) for source, name, columns, _ in markers if source == suite]
+        if (None, None) not in shown:
+            found.append(f"{suite}.md does not describe its run")
+        for table, column in dict.fromkeys((cell.table, cell.column) for cell in result.cells):
+            if not any(name == table and (columns is None or column in columns) for name, columns in shown):
+                found.append(f"{suite}.md does not show the column {column} of the table {table}")
+    return found

@@ -1,0 +1,125 @@
+"""The list of suites, in the order in which they run. Each suite has a folder and a result page of the same name."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+
+from sample import BUILT, ROOT
+
+from .execution import Step, Suite
+
+BENCH = ROOT / "tests" / "bench"
+
+
+def script(system: str, call: str, rounds: int = 1, **variables: str) -> Step:
+    """Returns a step in Python. The words of ``call`` are a file, one of its functions, and the function's arguments."""
+    file, *arguments = call.split()
+    return Step(system, " ".join(arguments), [sys.executable, str(BENCH / file), *arguments], rounds, variables)
+
+
+def drop_in(call: str, system: str = "Mobula") -> Step:
+    """Returns a step in which ``import ray`` imports Mobula."""
+    step = script(system, call)
+    return Step(system, step.name, [sys.executable, "-m", "mobula.ray", *step.command[1:]])
+
+
+def compared(file: str, *calls: str, peer: str = "Ray") -> list[Step]:
+    """Returns steps that run each call on Mobula, and then on a peer."""
+    return [step for call in calls for step in (drop_in(f"{file} {call}"), script(peer, f"{file} {call}"))]
+
+
+def go_build(folder: str) -> str:
+    return f"go build -buildvcs=false -ldflags='-s -w' -o bin/bench/ ./tests/bench/{folder}"
+
+
+def workloads() -> list[Step]:
+    tasks = "short long graph dicts metg-independent metg-graph"
+    every, call = f"empty once actor {tasks}", "workloads/measure.py measure"
+    return [
+        script("Mobula", f"{call} {every}", 3),
+        script("Ray", f"{call} {every}", 3),
+        script("multiprocessing", f"{call} empty actor {tasks}", 3),
+        script("Dask", f"{call} empty actor {tasks}"),
+        script("Frisky", f"{call} empty {tasks}"),
+        script("Mobula, portable", f"{call} {every}", MOBULA_PORTABLE="1", MOBULA_BINARY=str(ROOT / "bin/portable/mobula")),
+        Step("Mobula in Go", every, [str(BUILT / "workloads"), *every.split()], 3),
+    ]
+
+
+def ai() -> list[Step]:
+    """Each step starts its system again. So no workload finds a used store, and the actors find no worker that has torch."""
+    torch, plain = "ai/with_torch.py measure", "ai/without_torch.py measure"
+    broadcasts = [f"{torch} weights", f"{torch} writes"]
+    every = [*broadcasts, f"{torch} actors", f"{torch} tensors max-calls", f"{plain} dataclass options calls"]
+    return [
+        *(script(system, call) for call in every for system in ("Mobula", "Ray")),
+        *(script("Ray, zero-copy", call, RAY_ENABLE_ZERO_COPY_TORCH_TENSORS="1") for call in broadcasts),
+        *(script("Frisky", call) for call in (*broadcasts, f"{torch} tensors", f"{plain} dataclass")),
+        *(script("Monarch", call) for call in (f"{torch} actors", f"{plain} calls")),
+    ]
+
+
+def scaling() -> list[Step]:
+    return [
+        *(drop_in(f"scaling/measure.py shares {nodes}", system) for system in ("Mobula", "Mobula in Go") for nodes in (2, 8, 32)),
+        script("Ray", "scaling/measure.py shares 2"),
+        *(drop_in(f"scaling/measure.py costs {nodes}", "Mobula in Go") for nodes in (1, 8, 32)),
+    ]
+
+
+SUITES = {
+    "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"], minutes=15),
+    "ai": Suite(ai(), ["ray", "frisky", "torchmonarch", "torch"], minutes=10),
+    "python": Suite(
+        [script(system, f"python/measure.py {call}") for call in ("one_node", "four_nodes", "new_processes") for system in ("Mobula", "Ray")],
+        ["ray", "numpy"],
+        minutes=7,
+    ),
+    "golang": Suite(
+        [Step("Mobula in Go", "all cases", ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")])],
+        build=[go_build("golang")],
+        minutes=10,
+    ),
+    "typescript": Suite(
+        [
+            Step("Mobula", "calls from Node.js", ["node", str(ROOT / "clients/typescript/bench/calls.js"), str(BUILT / "actors")]),
+            script("Mobula", "typescript/from_python.py measure"),
+        ],
+        build=[
+            "go build -buildvcs=false -o bin/bench/ ./examples/actors",
+            "go run ./codegen/cmd/mobula-gen -ts clients/typescript/build/stubs -python bin/bench/stubs ./examples/actors",
+            "cd clients/typescript && npx tsc --ignoreConfig --noCheck --module nodenext --target es2022 build/stubs/actors.ts",
+        ],
+    ),
+    "polling": Suite([script("Mobula", "polling/measure.py measure")]),
+    "scaling": Suite(scaling(), ["ray"], [go_build("scaling")], minutes=10),
+    "simulation": Suite([Step("Mobula", "all cases", [str(BUILT / "simulation")])], build=[go_build("simulation")]),
+    "latency": Suite([script("Mobula", "latency/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]),
+    "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),
+    "sharing": Suite(compared("sharing/measure.py", "measure"), ["ray"]),
+    "remote": Suite([script(system, f"remote/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray", "TCP")], ["ray"]),
+    "submissions": Suite([script(system, f"submissions/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray")], ["ray"]),
+    "autoscaler": Suite(
+        [script("Mobula", f"autoscaler/measure.py {call}") for call in ("new_node", "decisions")],
+        build=["go test -c -o bin/bench/decision.test ./services/autoscaler/decision"],
+    ),
+    "dashboard": Suite([script("Mobula", "dashboard/measure.py measure")]),
+    "data": Suite(
+        [*compared("data/measure.py", "pipelines"), script("Mobula", "data/relational.py with_duckdb")], ["ray", "duckdb", "pyarrow", "numpy"]
+    ),
+    "embedding": Suite(
+        [script("Mobula", "embedding/measure.py with_peers")],
+        ["ray", "daft", "sentence-transformers", "torch"],
+        [f"test -f bin/bench/model/modules.json || {shlex.quote(sys.executable)} tests/bench/embedding/download.py bin/bench/model"],
+    ),
+    "resume": Suite([script("Mobula", f"resume/measure.py {call}") for call in ("cost", "repeats", "memory")], ["pyarrow"]),
+    "train": Suite(compared("train/measure.py", "two_workers", "collectives", peer="torch.distributed"), ["torch"]),
+    "tune": Suite(compared("tune/measure.py", "four_trials", "many_trials", "many_reports"), ["ray"]),
+    "serve": Suite(
+        [*compared("serve/measure.py", "serving"), drop_in("serve/measure.py with_uvicorn"), script("Mobula", "serve/faults.py under_faults")],
+        ["ray", "fastapi", "uvicorn", "uvloop", "httptools"],
+        [go_build("serve/httpload")],
+    ),
+    "rl": Suite([*compared("rl/measure.py", "ppo", "serving"), drop_in("rl/measure.py scaling")], ["ray", "gymnasium", "torch"]),
+}

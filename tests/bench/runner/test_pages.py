@@ -1,0 +1,67 @@
+"""Tests that the committed pages match the committed results, and that the check notices a difference."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from sample import ROOT
+
+from . import pages
+from .results import Cell, Result, save
+
+CELLS = [
+    Cell("t", "time", "Mobula", "s", [1, 9, 2]),
+    Cell("t", "time", "Ray", "s", [8]),
+    Cell("t", "rate", "Mobula", "/s", [1000]),
+    Cell("t", "rate", "Ray", "/s", [4000]),
+    Cell("t", "search", "Ray", "s"),
+]
+RESULT = Result(suite="one", commit="abc", date="2026-01-02", machine="small", versions={"ray": "2"}, failures=["a step"], cells=CELLS)
+
+
+def test_the_committed_pages_match_the_committed_results() -> None:
+    assert pages.problems(ROOT) == []
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    """Returns a checkout with one suite, whose pages are up to date."""
+    save(tmp_path / pages.RESULTS / "one.json", [RESULT])
+    (tmp_path / "README.md").write_text("Before\n<!-- bench one t columns=Ray -->\n<!-- end bench -->\nAfter\n")
+    (tmp_path / pages.RESULTS / "one.md").write_text("<!-- bench one -->\n<!-- end bench -->\n<!-- bench one t peer=Ray -->\n<!-- end bench -->\n")
+    pages.write(tmp_path)
+    assert pages.problems(tmp_path) == []
+    return tmp_path
+
+
+def test_a_page_shows_medians_losses_and_failures(root: Path) -> None:
+    lines = (root / pages.RESULTS / "one.md").read_text().splitlines()
+    assert "| time | 2 s (1 to 9) | 8 s | 4 |" in lines
+    assert "| rate | 1,000/s | 4,000/s | **0.25** |" in lines
+    assert "| search |  | none found |  |" in lines
+    assert "**Failed:** a step." in lines
+    assert {"Before", "| time | 8 s |", "After"} <= set((root / "README.md").read_text().splitlines())
+
+
+@pytest.mark.parametrize("page", ["README.md", "tests/bench/results/one.md"])
+def test_an_edited_figure_is_reported(root: Path, page: str) -> None:
+    (root / page).write_text((root / page).read_text().replace("8 s", "80 s"))
+    (problem,) = pages.problems(root)
+    assert problem.startswith(f"{page} differs")
+
+
+def test_another_machine_and_hidden_samples_are_reported(root: Path) -> None:
+    save(root / pages.RESULTS / "two.json", [replace(RESULT, suite="two", machine="large", cells=CELLS[:1])])
+    assert pages.problems(root) == [
+        "the results are from different machines: large; small",
+        "two.md does not describe its run",
+        "two.md does not show the column Mobula of the table t",
+    ]
+
+
+def test_an_unknown_format_is_refused(root: Path) -> None:
+    save(root / pages.RESULTS / "one.json", [replace(RESULT, format=2)])
+    with pytest.raises(ValueError, match="does not have format 1"):
+        pages.problems(root)
