@@ -41,6 +41,8 @@ def main() -> None:
     parser.add_argument("--batches", type=int, default=16)
     parser.add_argument("--size", type=int, default=64)
     args = parser.parse_args()
+    if args.predictors < 1 or args.size < 1:
+        parser.error("--predictors and --size must be at least 1")
     with mobula.init():
         model = mobula.put(Model())
         pool = ActorPool([Predictor.options(num_cpus=0).remote(model) for _ in range(args.predictors)])

@@ -46,6 +46,8 @@ def main() -> None:
     parser.add_argument("--tiles", type=int, default=4)
     parser.add_argument("--generations", type=int, default=20)
     args = parser.parse_args()
+    if args.tiles < 1:
+        parser.error("--tiles must be at least 1")
     board = np.random.default_rng(7).random((TILE_SIZE, TILE_SIZE * args.tiles)) < 0.3
     with mobula.init():
         tiles = [Tile.remote(cells) for cells in np.hsplit(board, args.tiles)]

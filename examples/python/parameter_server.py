@@ -60,7 +60,7 @@ def synchronous(workers: list[Any], rounds: int) -> float:
 
 
 def asynchronous(workers: list[Any], rounds: int) -> float:
-    server = ParameterServer.remote(0.05)
+    server = ParameterServer.remote(0.1 / len(workers))  # more workers send older gradients, which need a lower rate
     weights = server.get_weights.remote()
     running = {worker.gradient.remote(weights): worker for worker in workers}
     for _ in range(rounds * len(workers)):
@@ -75,6 +75,8 @@ def main() -> None:
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--rounds", type=int, default=60)
     args = parser.parse_args()
+    if args.workers < 1:
+        parser.error("--workers must be at least 1")
     with mobula.init():
         workers = [DataWorker.options(num_cpus=0).remote(seed) for seed in range(args.workers)]
         print(f"in step: largest error of a weight {synchronous(workers, args.rounds):.3f}")

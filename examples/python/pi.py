@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import random
-import time
 from typing import Any
 
 import mobula
@@ -18,13 +17,14 @@ class Progress:
     """Counts the points that the tasks report."""
 
     def __init__(self, total: int) -> None:
-        self.total, self.done = total, [0] * 1000
+        self.total = total
+        self.done: dict[int, int] = {}
 
     def report(self, task: int, points: int) -> None:
         self.done[task] = points
 
     def fraction(self) -> float:
-        return sum(self.done) / self.total
+        return sum(self.done.values()) / self.total
 
 
 @mobula.remote
@@ -46,13 +46,16 @@ def main() -> None:
     parser.add_argument("--tasks", type=int, default=8)
     parser.add_argument("--points", type=int, default=200_000, help="the number of points for each task")
     args = parser.parse_args()
+    if args.tasks < 1 or args.points < 1:
+        parser.error("--tasks and --points must be at least 1")
     with mobula.init():
         total = args.tasks * args.points
         progress = Progress.remote(total)
         refs = [sample.remote(task, args.points, progress) for task in range(args.tasks)]
-        while mobula.get(progress.fraction.remote()) < 1:
+        running = refs
+        while running:
             print(f"{mobula.get(progress.fraction.remote()):.0%}")
-            time.sleep(0.2)
+            _, running = mobula.wait(running, num_returns=len(running), timeout=0.2)
         print(f"pi is about {4 * sum(mobula.get(refs)) / total:.4f}")
 
 

@@ -30,6 +30,8 @@ def main() -> None:
     parser.add_argument("--batches", type=int, default=100)
     parser.add_argument("--in-flight", type=int, default=8)
     args = parser.parse_args()
+    if args.in_flight < 1:
+        parser.error("--in-flight must be at least 1")
     with mobula.init():
         total, running, next_batch, peak = 0, [], 0, 0
         while running or next_batch < args.batches:

@@ -98,3 +98,42 @@ def test_every_example_is_listed() -> None:
 def test_example_works(name: str) -> None:
     args, expected = EXAMPLES[name]
     assert expected in run([str(ROOT / "examples" / "python" / name), *args])
+
+
+def test_pi_finishes_with_many_tasks() -> None:
+    assert "pi is about 3.1" in run([str(ROOT / "examples" / "python" / "pi.py"), "--tasks", "1001", "--points", "100"])
+
+
+def test_the_parameter_server_converges_with_many_workers() -> None:
+    output = run([str(ROOT / "examples" / "python" / "parameter_server.py"), "--workers", "20"])
+    assert "asynchronous: largest error of a weight 0." in output
+
+
+@pytest.mark.parametrize("parts", ["1", "3"])
+def test_map_reduce_counts_the_same_with_any_number_of_parts(parts: str, tmp_path: Path) -> None:
+    (tmp_path / "first.py").write_text("red green red")
+    (tmp_path / "second.py").write_text("red green blue")
+    output = run([str(ROOT / "examples" / "python" / "map_reduce.py"), "--directory", str(tmp_path), "--parts", parts])
+    assert [line.strip() for line in output.splitlines()] == ["3 red", "2 green", "1 blue", "2 files, 3 words, 6 in all"]
+
+
+@pytest.mark.parametrize(
+    ("name", "flag"),
+    [
+        ("batch_prediction.py", "--predictors"),
+        ("batch_prediction.py", "--size"),
+        ("crawler.py", "--pages"),
+        ("game_of_life.py", "--tiles"),
+        ("map_reduce.py", "--maps"),
+        ("map_reduce.py", "--parts"),
+        ("parameter_server.py", "--workers"),
+        ("pi.py", "--points"),
+        ("pi.py", "--tasks"),
+        ("pipeline.py", "--in-flight"),
+    ],
+)
+def test_example_refuses_a_count_of_zero(name: str, flag: str) -> None:
+    command = [sys.executable, str(ROOT / "examples" / "python" / name), flag, "0"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert done.returncode == 2
+    assert re.search(f"error: .*{flag}.* must be at least 1", done.stderr)
