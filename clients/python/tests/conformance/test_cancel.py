@@ -133,8 +133,9 @@ def test_dependents_of_a_cancelled_task_fail(sleep, tmp_path):
     ref = sleep.remote(str(tmp_path / "begun"))
     child = after.remote(ref)
     ray.cancel(ref)
-    with pytest.raises(RayError):
+    with pytest.raises(RayError) as raised:
         ray.get(child, timeout=60)
+    assert not isinstance(raised.value, ray.exceptions.GetTimeoutError)
 
 
 def test_children_are_cancelled_too(sleep, tmp_path):
@@ -157,8 +158,9 @@ def test_children_are_cancelled_too(sleep, tmp_path):
     ref = parent.remote()
     eventually(path.exists)
     ray.cancel(ref)
-    with pytest.raises(RayError):
+    with pytest.raises(RayError) as raised:
         ray.get(ref, timeout=60)
+    assert not isinstance(raised.value, ray.exceptions.GetTimeoutError)
     eventually(ended.exists)
 
 

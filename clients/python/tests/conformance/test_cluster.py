@@ -215,8 +215,9 @@ def test_a_task_without_retries_fails_with_its_node(cluster, extra, tmp_path):
     task = hang.options(**on("extra")).remote(tmp_path / "begun")
     eventually((tmp_path / "begun").exists)
     cluster.remove_node(extra, allow_graceful=False)
-    with pytest.raises(ray.exceptions.RayError):
+    with pytest.raises(ray.exceptions.RayError) as raised:
         ray.get(task, timeout=60)
+    assert not isinstance(raised.value, ray.exceptions.GetTimeoutError)
 
 
 def test_an_actor_restarts_at_another_node(cluster, extra):

@@ -219,8 +219,9 @@ def test_cancel_reaches_children_at_other_nodes(tmp_path):
     ref = parent.options(**on("left")).remote()
     eventually(begun.exists)
     ray.cancel(ref)
-    with pytest.raises(RayError):
+    with pytest.raises(RayError) as raised:
         ray.get(ref, timeout=60)
+    assert not isinstance(raised.value, ray.exceptions.GetTimeoutError)
     eventually(lambda: ray.available_resources().get("right", 0) > 0.8)
 
 

@@ -156,8 +156,9 @@ def test_exception_whose_text_fails():
     def fail():
         raise Mute
 
-    with pytest.raises(RayError):
+    with pytest.raises(RayError) as raised:
         ray.get(fail.remote(), timeout=60)
+    assert not isinstance(raised.value, ray.exceptions.GetTimeoutError)
 
 
 def test_exception_with_a_huge_text():
