@@ -12,9 +12,10 @@ import (
 
 // testDeclarations has the pattern of a test's first line for each pattern of file names.
 var testDeclarations = map[string]*regexp.Regexp{
-	"*_test.go": regexp.MustCompile(`^func ((?:Test|Example)\w+)\(`),
-	"test_*.py": regexp.MustCompile(`^(?:async )?def (test_\w+)\(`),
-	"*.test.ts": regexp.MustCompile(`^ *test\("([^"]+)"`),
+	"*_test.go":  regexp.MustCompile(`^func ((?:Test|Example)\w+)\(`),
+	"test_*.py":  regexp.MustCompile(`^(?:async )?def (test_\w+)\(`),
+	"*.check.ts": regexp.MustCompile(`^ *test\("([^"]+)"`),
+	"*.test.ts":  regexp.MustCompile(`^ *test\("([^"]+)"`),
 }
 
 // testNames returns the names of the repository's tests in all languages.

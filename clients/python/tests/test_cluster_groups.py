@@ -121,6 +121,13 @@ def test_resources_that_name_a_node_choose_it_and_are_listed(nodes, create):
     assert mobula.get(task, timeout=60) == nodes["head"].node_id
 
 
+def test_a_bundle_waits_for_its_address_and_its_group_reserves_nothing_meanwhile(nodes, create):
+    group = create([{"CPU": 1, HEAD: 0.001}, {"CPU": 1, "node:127.0.0.99": 0.001}])
+    eventually(lambda: "127.0.0.99" in placement_group_table(group)["stats"]["scheduling_state"])
+    assert mobula.get(where.options(resources={HEAD: 0.001}).remote(), timeout=60) == nodes["head"].node_id  # The head has only one CPU.
+    assert placement_group_table(group)["state"] == "PENDING"
+
+
 def test_a_bundle_may_have_nothing_but_an_address(nodes, create):
     bundles = [{f"node:{nodes['a'].node_ip_address}": 0.01}]
     group = create(bundles, "a")

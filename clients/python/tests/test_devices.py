@@ -21,6 +21,7 @@ def node(binary: str) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         patch.setenv("NEURON_RT_VISIBLE_CORES", "4-5")
+        patch.setenv("MOBULA_PRELOAD", "")  # A preloaded zygote would replace the first zygote at an unknown time.
         mobula.init(num_cpus=2, num_gpus=2, resources={"neuron_cores": 2})
         yield
         mobula.shutdown()
@@ -75,6 +76,32 @@ def test_a_worker_exits_after_a_task_with_a_gpu() -> None:
     first, second = (mobula.get(task.remote(), timeout=60) for _ in range(2))
     assert first != second
     eventually(lambda: not os.path.exists(f"{PROC}/{first}"))
+
+
+def test_each_set_of_devices_has_one_zygote() -> None:
+    @mobula.remote(num_cpus=0, num_gpus=0.5)
+    class Holder:
+        def describe(self) -> tuple[str, int]:
+            return os.environ["CUDA_VISIBLE_DEVICES"], os.getppid()
+
+    holders = [Holder.remote() for _ in range(4)]
+    seen = set(mobula.get([holder.describe.remote() for holder in holders], timeout=60))
+    for holder in holders:
+        mobula.kill(holder)
+    assert sorted(devices for devices, _ in seen) == ["0", "1"]
+    assert len({parent for _, parent in seen}) == 2
+
+
+def test_by_default_an_actor_keeps_no_cpu() -> None:
+    @mobula.remote
+    class Idle:
+        def ping(self) -> bool:
+            return True
+
+    actor = Idle.remote()
+    assert mobula.get(actor.ping.remote(), timeout=60)
+    mobula.get(look.options(num_cpus=2).remote(), timeout=60)
+    assert mobula.get(actor.ping.remote(), timeout=60)
 
 
 def test_a_waiting_task_releases_its_cpus_and_keeps_its_gpu() -> None:

@@ -4,6 +4,7 @@ NOT_PORTABLE = {
     "They test the zygote or its preloading. This back end starts each worker as a new Python.": [
         "test_zygote.py", "test_preload.py", "test_slow_imports.py", "test_runtime_env.py::test_workers_can_be_started_anew",
         "test_first_program.py::*_has_its_traceback?zygote *", "test_first_program.py::test_programs_run_on_a_*_without_pidfd_open*",
+        "test_devices.py::test_each_set_of_devices_has_one_zygote",
     ],
     "They put nodes into namespaces that stand for other machines. This back end serves one machine.": [
         "test_random_programs.py", "test_advertised_address.py", "scenarios/*", "hosts/*",
