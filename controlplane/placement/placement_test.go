@@ -23,7 +23,8 @@ func units(pairs ...any) []*mobulav1.Quantity {
 	var all []*mobulav1.Quantity
 	for i := 0; i < len(pairs); i += 2 {
 		// the tests always pass an int
-		all = append(all, &mobulav1.Quantity{Name: fmt.Sprint(pairs[i]), Units: int64(pairs[i+1].(int))}) //nolint:errcheck,forcetypeassert
+		units := pairs[i+1].(int) //nolint:errcheck,forcetypeassert // Another type is a mistake in the test.
+		all = append(all, &mobulav1.Quantity{Name: fmt.Sprint(pairs[i]), Units: int64(units)})
 	}
 	return all
 }

@@ -171,7 +171,8 @@ func (g *linkGraph) cycles() (found [][]string) {
 func (g *linkGraph) missingFrom(page string) []string {
 	want := []string{fmt.Sprintf("There are %d upward links", len(g.upward))}
 	for _, members := range g.cycles() {
-		want = append(want, fmt.Sprintf("%d of the %d components form one cycle: `%s`.", len(members), len(g.order), strings.Join(members, "`, `")))
+		names := "`" + strings.Join(members, "`, `") + "`"
+		want = append(want, fmt.Sprintf("%d of the %d components form one cycle: %s.", len(members), len(g.order), names))
 	}
 	page = strings.Join(strings.Fields(page), " ")
 	if cycles := len(want) - 1; strings.Count(page, "form one cycle") > cycles {
