@@ -22,7 +22,6 @@ func node16(n int) (nodeID id.Node) {
 func units(pairs ...any) []*mobulav1.Quantity {
 	var all []*mobulav1.Quantity
 	for i := 0; i < len(pairs); i += 2 {
-		// the tests always pass an int
 		units := pairs[i+1].(int) //nolint:errcheck,forcetypeassert // Another type is a mistake in the test.
 		all = append(all, &mobulav1.Quantity{Name: fmt.Sprint(pairs[i]), Units: int64(units)})
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
@@ -291,6 +292,15 @@ func TestUsersErrorsAreRetriedOnlyWhenAskedFor(t *testing.T) {
 				}
 			})
 		}
+		t.Run("after the delay", func(t *testing.T) {
+			const delay = 2 * time.Second // The default is one second.
+			g.Open("delayed", work.FailPlain)
+			begun := time.Now()
+			ref := work.FlakyRemote(ctx, g.Address(), "delayed", mobula.RetryErrors(), mobula.MaxRetries(1), mobula.RetryDelay(delay))
+			if e := harness.Failure(t, ref, mobula.TaskFailed); e.Attempt != 2 || time.Since(begun) < delay {
+				t.Errorf("attempt %d failed after %v, want attempt 2 after at least %v", e.Attempt, time.Since(begun), delay)
+			}
+		})
 		t.Run("until it succeeds", func(t *testing.T) {
 			ref := work.FlakyRemote(ctx, g.Address(), "at last", mobula.RetryErrors(), mobula.RetryDelay(0))
 			g.Await(t, "at last").Release(work.FailPlain)

@@ -12,7 +12,10 @@ def call_until_it_raises(call: Callable[[], object]) -> None:
     """Repeats a call that may succeed for a while, as calls of an actor do until the actor has been killed."""
 
     def never() -> bool:
-        call()
+        try:
+            call()
+        except TimeoutError as error:  # A timeout of get is also a RayError, which the caller would accept.
+            raise AssertionError("the call hangs") from error
         return False
 
     eventually(never)
