@@ -14,7 +14,7 @@ from sample import SYSTEM, record
 
 Figures = dict[str, float]
 TITLES = {
-    "weights": "A state dict of 200 MB is put five times, and four tasks get it each time",
+    "weights": "A state dict of 200 MB is put three times, and four tasks get it each time",
     "writes": "That state dict, with tasks that write to every page",
     "actors": "Eight actors that use torch start and answer",
     "max-calls": "Eight torch tasks with `max_calls=1`",

@@ -13,7 +13,7 @@ from sample import QUICK, main
 
 LAYERS, WIDTH = 2 if QUICK else 50, 1000
 """Fifty square matrices of float32 have 200 MB."""
-VERSIONS, READERS = 5, 4
+VERSIONS, READERS = 3, 4
 PAGE_ELEMENTS = 4096 // 4
 PROCESSES = 2 if QUICK else 8
 

@@ -23,7 +23,7 @@ import mobula
 from mobula._program.node import find_binary
 
 BATCH = 1000
-ROUNDS, SECONDS = (1, 0.1) if QUICK else (6, 1)
+ROUNDS, SECONDS = (1, 0.1) if QUICK else (4, 1)
 CLUSTER = {"scope": "SCOPE_CLUSTER"}
 
 

@@ -62,8 +62,8 @@ def weighed(case: str) -> Iterator[None]:
 
 
 def pipelines() -> None:
-    """Measures a scan of 1 GB, and then other pipelines on a quarter of it."""
-    folder, count = Path("numbers").absolute(), 4 if QUICK else 16
+    """Measures a scan of 512 MB, and then other pipelines on a quarter of it."""
+    folder, count = Path("numbers").absolute(), 4 if QUICK else 8
     writer = multiprocessing.get_context("fork").Process(target=write_files, args=(folder, count))  # whose memory is not the driver's
     writer.start()
     writer.join()

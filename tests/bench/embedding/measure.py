@@ -11,7 +11,7 @@ from pathlib import Path
 import jobs
 from sample import BUILT, QUICK, main, record
 
-TEXTS = 16 if QUICK else 2000
+TEXTS = 16 if QUICK else 1000
 DIMENSIONS, FILES = 384, 8
 WORDS = """
     the a of and in to with for on after before under city river market garden school engine letter window doctor farmer teacher child

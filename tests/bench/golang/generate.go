@@ -22,7 +22,7 @@ func generating(ctx context.Context, r *runner) ([]row, error) {
 		return nil, err
 	}
 	var took [2][]float64
-	for round := range r.repeats(5) {
+	for round := range r.repeats(3) {
 		dir := filepath.Join(r.dir, fmt.Sprintf("module-%d", round))
 		if err := writeModule(r.root, dir); err != nil {
 			return nil, fmt.Errorf("write a module: %w", err)

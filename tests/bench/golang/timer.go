@@ -17,7 +17,7 @@ type timing struct {
 }
 
 var (
-	fullTiming  = timing{WarmUp: 300 * time.Millisecond, Least: 3, Round: 400 * time.Millisecond, Rounds: 3}
+	fullTiming  = timing{WarmUp: 200 * time.Millisecond, Least: 3, Round: 250 * time.Millisecond, Rounds: 3}
 	quickTiming = timing{Least: 1, Round: 100 * time.Millisecond, Rounds: 1}
 )
 

@@ -19,7 +19,7 @@ import mobula
 
 CPUS = len(os.sched_getaffinity(0))
 ROUNDS = 1 if QUICK else 7
-SECONDS = 0.3
+SECONDS = 0.15
 """The approximate duration of one measurement."""
 
 

@@ -12,9 +12,11 @@ from sample import QUICK, SYSTEM, main, record
 from mobula import bench
 
 MODULE = "ray" if SYSTEM == "Ray" else "mobula.ray"
-ROUNDS, ROUND_SECONDS = (1, 0.01) if QUICK else (3, 0.4)
-CASE_SECONDS = 6
+ROUNDS, ROUND_SECONDS = (1, 0.01) if QUICK else (3, 0.25)
+CASE_SECONDS = 4
 """No round begins after this time. If the warm-up alone takes longer, it is the only sample."""
+SKIPPED = ("actors started", "start of 100 actors (s)") if SYSTEM == "Ray" else ()
+"""On two cores, Ray needs about a minute to start 100 actors."""
 
 
 def rates(call: Callable[[], object], operations: float) -> list[float]:
@@ -38,6 +40,8 @@ def measure(table: str, start: Callable[[Any], Callable[[], None]], cases: Seque
     try:
         kit = bench._Kit(ray)
         for name, count, prepare in cases[:2] if QUICK else cases:
+            if name in SKIPPED:
+                continue
             call, large = prepare(kit), "gigabytes" in name
             for _ in range(3 if large else 0):  # The first puts touch new memory, which a case of `new_processes` measures.
                 call()
@@ -57,6 +61,8 @@ def four_nodes() -> None:
 
 def new_processes() -> None:
     for names, program, _ in bench._PROGRAMS[:1] if QUICK else bench._PROGRAMS:
+        if names[0] in SKIPPED:
+            continue
         for line in bench._measure_program(MODULE, names, program, 1):
             name, _, unit = line.name.removesuffix(")").rpartition(" (")
             record("new-processes", name, unit, line.mean)

@@ -16,7 +16,7 @@ from typing import Any
 
 from sample import QUICK, SYSTEM, main, record
 
-VALUE_BYTES, ROUNDS = (1 << 20, 1) if QUICK else (128 << 20, 3)
+VALUE_BYTES, ROUNDS = (1 << 20, 1) if QUICK else (64 << 20, 3)
 # Serves Ray Client at a free port until its standard input is closed.
 RAY_SERVER = """import socket, sys, ray
 from ray.util.client.server.server import serve
@@ -43,7 +43,7 @@ def rates(amount: float, work: Callable[[], object]) -> list[float]:
 def drive(address: str) -> None:
     """Runs as the driver."""
     ray: Any = __import__(SYSTEM.lower())
-    calls = 500 if QUICK or SYSTEM == "Ray" else 50_000
+    calls = 500 if QUICK or SYSTEM == "Ray" else 20_000
     ray.init(address)
     echo = ray.remote(lambda x: x)
     value = os.urandom(1 << 20) * (VALUE_BYTES >> 20)

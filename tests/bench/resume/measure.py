@@ -22,7 +22,7 @@ import mobula
 from mobula import data
 
 CPUS, FILES = 2, 10
-ROWS, MANY_ROWS = (2_000, 2_000_000) if QUICK else (15_000, 10_000_000)
+ROWS, MANY_ROWS = (2_000, 1_000_000) if QUICK else (8_000, 3_000_000)
 ROW_SECONDS = 0.001
 KILLED_AT = 0.9
 LIMIT_SECONDS = 600
@@ -53,7 +53,7 @@ def run_pipeline(folder: str, function: str, checkpoints: str) -> None:
     began = time.monotonic()
     # With one block for each file, the run without checkpoints keeps both CPUs busy until its end.
     source = data.read_parquet(f"{folder}/in", override_num_blocks=FILES if function == "slow" else None)
-    # Without a batch size, whole blocks are committed, and the kill could leave fewer than ten million ids.
+    # Without a batch size, whole blocks are committed, and the kill could leave fewer than MANY_ROWS ids.
     mapped = source.map(slow) if function == "slow" else source.map_batches(fast, batch_format="pyarrow", batch_size=MANY_ROWS // 100)
     mapped.write_parquet(f"{folder}/out")
     Path(folder, "seconds").write_text(str(time.monotonic() - began))
@@ -132,7 +132,7 @@ def repeats() -> None:
 
 
 def memory() -> None:
-    """Measures a resumed run. The input is so large that ten million rows are committed before the kill."""
+    """Measures a resumed run. The input is so large that MANY_ROWS rows are committed before the kill."""
     for kind in "integer", "text":
         pipeline = Pipeline(Path.cwd() / kind, MANY_ROWS * 6 // 5, "fast", text_ids=kind == "text")
         pipeline.kill_late()

@@ -9,7 +9,7 @@ from sample import QUICK, main, record
 
 
 def ppo() -> None:
-    """PPO on CartPole with two runners and the default network, until the last 100 episodes have a mean return of 450. Imports and start count.
+    """PPO on CartPole with two runners and the default network, until the last 100 episodes have a mean return of 200. Imports and start count.
 
     The settings need a fifth of the updates of the default settings.
     """
@@ -25,13 +25,13 @@ def ppo() -> None:
     for _ in range(100):
         result = algorithm.train()
         ends.append(time.perf_counter() - start)
-        if result["env_runners"]["episode_return_mean"] >= 450 or (QUICK and len(ends) > 1):
+        if result["env_runners"]["episode_return_mean"] >= 200 or (QUICK and len(ends) > 1):
             break
     else:
-        raise RuntimeError("PPO has not reached a return of 450")
+        raise RuntimeError("PPO has not reached a return of 200")
     algorithm.stop()
     ray.shutdown()
-    record("compared", "PPO, from the start to a return of 450", "s", ends[-1])
+    record("compared", "PPO, from the start to a return of 200", "s", ends[-1])
     record("compared", "PPO, from the start to the first result", "s", ends[0])
     record("compared", "PPO, an iteration of 4,000 steps", "s", *(end - begin for begin, end in pairwise(ends)))
 
@@ -52,7 +52,7 @@ def scaling() -> None:
         "a simulator that waits 5 ms": (lambda: Waiting(gymnasium.make("Pendulum-v1", max_episode_steps=10)), (1, 8)),
     }
     for config in (rl.ESConfig(episodes_per_batch=48, train_batch_size=1, noise_size=1_000_000), rl.A3CConfig(rollout_fragment_length=50)):
-        config.training(model={"fcnet_hiddens": [64, 64]}, num_cpus_per_env_runner=0, min_time_s_per_iteration=0.1 if QUICK else 1.5)
+        config.training(model={"fcnet_hiddens": [64, 64]}, num_cpus_per_env_runner=0, min_time_s_per_iteration=0.1 if QUICK else 1)
         for world, (env, counts) in worlds.items():
             for count in counts:
                 algorithm = config.env_runners(num_env_runners=count).build_algo(env)

@@ -48,14 +48,13 @@ def workloads() -> list[Step]:
 
 
 def ai() -> list[Step]:
-    """Each step starts its system again. So no workload finds a used store, and the actors find no worker that has torch."""
+    """The actors have their own step, so that they find no worker that has imported torch."""
     torch, plain = "ai/with_torch.py measure", "ai/without_torch.py measure"
-    broadcasts = [f"{torch} weights", f"{torch} writes"]
-    every = [*broadcasts, f"{torch} actors", f"{torch} tensors max-calls", f"{plain} dataclass options calls"]
+    every = [f"{torch} weights writes tensors max-calls", f"{torch} actors", f"{plain} dataclass options calls"]
     return [
         *(script(system, call) for call in every for system in ("Mobula", "Ray")),
-        *(script("Ray, zero-copy", call, RAY_ENABLE_ZERO_COPY_TORCH_TENSORS="1") for call in broadcasts),
-        *(script("Frisky", call) for call in (*broadcasts, f"{torch} tensors", f"{plain} dataclass")),
+        script("Ray, zero-copy", f"{torch} weights writes", RAY_ENABLE_ZERO_COPY_TORCH_TENSORS="1"),
+        *(script("Frisky", call) for call in (f"{torch} weights writes tensors", f"{plain} dataclass")),
         *(script("Monarch", call) for call in (f"{torch} actors", f"{plain} calls")),
     ]
 

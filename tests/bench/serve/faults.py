@@ -42,7 +42,7 @@ REPLICAS = 4
 WAIT_S = 120
 KINDS = ["replica", "proxy", "controller", "node"]
 REQUESTS_PER_SECOND = 40
-KILLS_PER_KIND, PAUSE_S = (1, 0.2) if QUICK else (2, 2)
+KILLS_PER_KIND, PAUSE_S = (1, 0.2) if QUICK else (2, 1)
 APP = """
 import asyncio, os
 from mobula import serve

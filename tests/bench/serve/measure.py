@@ -14,7 +14,7 @@ from sample import BUILT, QUICK, main, record
 
 OPTIONS = {"logging_config": {"enable_access_log": False}}
 GENERATOR = str(BUILT / "httpload")
-SECONDS, ROUNDS = (1, 1) if QUICK else (2, 5)
+SECONDS, ROUNDS = (1, 1) if QUICK else (2, 3)
 
 
 def get(port: int, path: str) -> dict[str, int] | None:

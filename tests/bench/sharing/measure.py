@@ -20,7 +20,7 @@ from scaling.measure import cluster_of
 NODES, CPUS_PER_NODE = 4, 2
 TASK_SECONDS = (0.25, 0.5, 1.0)  # the mean for each job
 BACKLOG_SECONDS = 1000  # the CPU time that each job submits
-WARM_UP_SECONDS, WINDOW_SECONDS, LATE_LIMIT_SECONDS = (0, 1, 2) if QUICK else (5, 15, 20)
+WARM_UP_SECONDS, WINDOW_SECONDS, LATE_LIMIT_SECONDS = (0, 1, 2) if QUICK else (5, 12, 15)
 
 
 def occupy(seconds: float, log: str) -> None:

@@ -44,7 +44,7 @@ func sizesOf(quick bool) sizes {
 	if quick {
 		return sizes{nodes: []int{2}, empty: 1000, tree: tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond}}
 	}
-	return sizes{nodes: []int{0, 1, 8, 32, 1000}, empty: 300_000, tree: tree{aggregators: 32, fanOut: 256, rollout: time.Second}}
+	return sizes{nodes: []int{0, 1, 8, 32, 1000}, empty: 200_000, tree: tree{aggregators: 32, fanOut: 256, rollout: time.Second}}
 }
 
 // recorder receives the samples of a run.

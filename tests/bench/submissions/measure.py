@@ -19,7 +19,7 @@ from mobula._program.node import find_binary
 from mobula.job_submission import JobStatus, JobSubmissionClient
 
 LIMIT_S = 120
-ROUNDS, SMALL_BURST, LARGE_BURST, FILL = (1, 2, 3, 10) if QUICK else (3, 10, 200, 9000)
+ROUNDS, SMALL_BURST, LARGE_BURST, FILL = (1, 2, 3, 10) if QUICK else (3, 5, 50, 9000)
 # Serves until its standard input is closed.
 RAY_HEAD = "import ray, sys; url = ray.init(include_dashboard=True).dashboard_url; print('URL', url, flush=True); sys.stdin.read(); ray.shutdown()"
 

@@ -56,7 +56,7 @@ def _steps(config: dict, report=lambda metrics: None) -> dict[str, float]:
 
 def two_workers() -> None:
     """The time to the first step includes the start of the node or the launcher, and the imports of the workers."""
-    config = {"launched": time.time(), "steps": 50 if QUICK else 500}
+    config = {"launched": time.time(), "steps": 50 if QUICK else 250}
     if SYSTEM != "Mobula":
         figures = _torchrun("_steps", config)
     else:

@@ -70,7 +70,7 @@ def four_trials() -> None:
 
 def many_trials() -> None:
     """Measures what a trial costs."""
-    trials = 1 if QUICK else 8 if SYSTEM == "Ray" else 200
+    trials = 1 if QUICK else 4 if SYSTEM == "Ray" else 200
     cost = run(trials, 3)
     record("costs", "Trials of 3 reports", "trials/s", trials / cost.fit_s)
     if SYSTEM == "Mobula":
@@ -79,7 +79,7 @@ def many_trials() -> None:
 
 def many_reports() -> None:
     """Measures what a report costs."""
-    trials = 1 if QUICK else 4 if SYSTEM == "Ray" else 300
+    trials = 1 if QUICK else 2 if SYSTEM == "Ray" else 100
     cost = run(trials, 300)
     record("costs", "Trials of 300 reports", "reports/s", trials * 300 / cost.fit_s)
     if SYSTEM == "Mobula":
