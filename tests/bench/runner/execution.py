@@ -57,7 +57,7 @@ class Suite:
     steps: list[Step]
     packages: list[str] = field(default_factory=list)
     build: list[str] = field(default_factory=list)
-    minutes: float = 5
+    minutes: float = 20
 
 
 def run(suite: Suite, result: Result) -> None:

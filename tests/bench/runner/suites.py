@@ -68,17 +68,15 @@ def scaling() -> list[Step]:
 
 
 SUITES = {
-    "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"], minutes=15),
-    "ai": Suite(ai(), ["ray", "frisky", "torchmonarch", "torch"], minutes=10),
+    "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"]),
+    "ai": Suite(ai(), ["ray", "frisky", "torchmonarch", "torch"]),
     "python": Suite(
         [script(system, f"python/measure.py {call}") for call in ("one_node", "four_nodes", "new_processes") for system in ("Mobula", "Ray")],
         ["ray", "numpy"],
-        minutes=7,
     ),
     "golang": Suite(
         [Step("Mobula in Go", "all cases", ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")])],
         build=[go_build("golang")],
-        minutes=10,
     ),
     "typescript": Suite(
         [
@@ -92,7 +90,7 @@ SUITES = {
         ],
     ),
     "polling": Suite([script("Mobula", "polling/measure.py measure")]),
-    "scaling": Suite(scaling(), ["ray"], [go_build("scaling")], minutes=10),
+    "scaling": Suite(scaling(), ["ray"], [go_build("scaling")]),
     "simulation": Suite([Step("Mobula", "all cases", [str(BUILT / "simulation")])], build=[go_build("simulation")]),
     "latency": Suite([script("Mobula", "latency/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]),
     "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),

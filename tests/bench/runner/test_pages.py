@@ -10,6 +10,7 @@ from sample import ROOT
 
 from . import pages
 from .results import Cell, Result, save
+from .suites import SUITES
 
 CELLS = [
     Cell("t", "time", "Mobula", "s", [1, 9, 2]),
@@ -23,6 +24,12 @@ RESULT = Result(suite="one", commit="abc", date="2026-01-02", machine="small", v
 
 def test_the_committed_pages_match_the_committed_results() -> None:
     assert pages.problems(ROOT) == []
+
+
+def test_every_suite_has_a_page_that_the_index_lists() -> None:
+    assert {path.stem for path in (ROOT / pages.RESULTS).glob("*.md")} == {"README", *SUITES}
+    index = (ROOT / pages.RESULTS / "README.md").read_text()
+    assert [name for name in SUITES if f"({name}.md)" not in index] == []
 
 
 @pytest.fixture
