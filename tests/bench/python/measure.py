@@ -14,7 +14,7 @@ from mobula import bench
 MODULE = "ray" if SYSTEM == "Ray" else "mobula.ray"
 ROUNDS, ROUND_SECONDS = (1, 0.01) if QUICK else (3, 0.25)
 CASE_SECONDS = 4
-"""No round begins after this time. If the warm-up alone takes longer, it is the only sample."""
+"""After this time, a round begins only if the case has no sample yet."""
 SKIPPED = ("actors started", "start of 100 actors (s)") if SYSTEM == "Ray" else ()
 """On two cores, Ray needs about a minute to start 100 actors."""
 
@@ -23,7 +23,7 @@ def rates(call: Callable[[], object], operations: float) -> list[float]:
     """Returns the operations per second of each round. Like Ray's timer, it reads the clock about ten times in a round."""
     found: list[float] = []
     step, deadline = 1, time.perf_counter() + CASE_SECONDS
-    while len(found) <= ROUNDS and time.perf_counter() < deadline:
+    while len(found) < 2 or (len(found) <= ROUNDS and time.perf_counter() < deadline):
         calls, start = 0, time.perf_counter()
         while not calls or time.perf_counter() - start < ROUND_SECONDS:
             for _ in range(step):
@@ -31,7 +31,7 @@ def rates(call: Callable[[], object], operations: float) -> list[float]:
             calls += step
         found.append(operations * calls / (time.perf_counter() - start))
         step = calls // 10 + 1
-    return found[1:] or found
+    return found[1:]  # The first round is the warm-up, which includes the start of the case's processes.
 
 
 def measure(table: str, start: Callable[[Any], Callable[[], None]], cases: Sequence[tuple[str, float, Any]]) -> None:
