@@ -3,7 +3,7 @@
 GENERATORS := .bin/protoc.built $(addsuffix /node_modules/.built,tools/buf tools/python clients/typescript)
 
 .PHONY: generate
-generate: $(GENERATORS) ## Generate the code of proto/, and the stubs of annotated Go.
+generate: $(GENERATORS) ## Generate the code of proto/, the copies of the version, and the stubs of annotated Go.
 	@tools/generate.sh
 
 .PHONY: generate-check
