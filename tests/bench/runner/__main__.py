@@ -30,6 +30,8 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--record", action="store_true", help="save the results in tests/bench/results instead, and update the pages")
     parser.add_argument("--pages", action="store_true", help="measure nothing, and update the pages from the recorded results")
     options = parser.parse_args(arguments)
+    if options.pages and len(arguments) > 1:
+        parser.error("--pages measures nothing and updates all pages, so it takes no suite and no other flag")
     if unknown := [name for name in options.suites if name not in SUITES]:
         parser.error(f"there is no suite {unknown[0]}; choose from {', '.join(SUITES)}")
     if any(value is not None and value <= 0 for value in (options.rounds, options.minutes)):

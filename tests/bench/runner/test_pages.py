@@ -9,6 +9,7 @@ import pytest
 from sample import ROOT
 
 from . import pages
+from .__main__ import parse
 from .results import Cell, Result, save
 from .suites import SUITES
 
@@ -72,3 +73,11 @@ def test_an_unknown_format_is_refused(root: Path) -> None:
     save(root / pages.RESULTS / "one.json", [replace(RESULT, format=2)])
     with pytest.raises(ValueError, match="does not have format 1"):
         pages.problems(root)
+
+
+@pytest.mark.parametrize("other", ["workloads", "--quick", "--json=results.json"])
+def test_updating_the_pages_refuses_other_arguments(other: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert parse(["--pages"]).pages
+    with pytest.raises(SystemExit):
+        parse(["--pages", other])
+    assert "--pages measures nothing" in capsys.readouterr().err
