@@ -67,12 +67,14 @@ def run(suite: Suite, result: Result) -> None:
             result.failures.append(f"the build has failed: {command}")
             return
     start = time.monotonic()
-    for step in in_turn(suite.steps):
-        elapsed = time.monotonic() - start
-        print(f"{result.suite}, {elapsed:.0f} s: {step.name} on {step.system}", file=sys.stderr, flush=True)
-        if failure := run_step(step, result, 60 * suite.minutes - elapsed):
-            result.failures.append(f"`{step.name}` on {step.system} {failure}")
-    result.seconds = round(time.monotonic() - start)
+    try:
+        for step in in_turn(suite.steps):
+            elapsed = time.monotonic() - start
+            print(f"{result.suite}, {elapsed:.0f} s: {step.name} on {step.system}", file=sys.stderr, flush=True)
+            if failure := run_step(step, result, 60 * suite.minutes - elapsed):
+                result.failures.append(f"`{step.name}` on {step.system} {failure}")
+    finally:
+        result.seconds = round(time.monotonic() - start)
 
 
 def in_turn(steps: list[Step]) -> Iterator[Step]:
@@ -91,19 +93,24 @@ def run_step(step: Step, result: Result, timeout: float) -> str | None:
         env = {name: value for name, value in os.environ.items() if name not in NOT_INHERITED}
         env |= {**go_directories(), **VARIABLES, **step.variables, **offline(Path(home))}
         env |= {"BENCH_SAMPLES": str(samples), "BENCH_SYSTEM": step.system, "BENCH_QUICK": str(int(result.quick))}
-        with subprocess.Popen(step.command, cwd=home, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True) as process:
-            try:
-                failure = f"exited with status {process.returncode}" if process.wait(timeout) else None
-            except subprocess.TimeoutExpired:
-                failure = "was killed at the suite's time limit"
-            finally:
-                kill_step(process.pid, samples)
-        lines = samples.read_text().splitlines()
-        for line in lines:
-            try:
-                result.add(Cell(**json.loads(line)))
-            except (ValueError, TypeError) as error:
-                failure = failure or f"reported an invalid sample: {error}"
+        failure = None
+        try:
+            process = subprocess.Popen(step.command, cwd=home, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+        except OSError as error:
+            return f"could not be started: {error}"
+        try:
+            failure = f"exited with status {process.returncode}" if process.wait(timeout) else None
+        except subprocess.TimeoutExpired:
+            failure = "was killed at the suite's time limit"
+        finally:  # An interrupted step also keeps its samples.
+            kill_step(process.pid, samples)
+            process.wait()
+            lines = samples.read_bytes().splitlines()
+            for line in lines:
+                try:
+                    result.add(Cell(**json.loads(line)))
+                except (ValueError, TypeError, OverflowError) as error:
+                    failure = failure or f"reported an invalid sample: {error}"
         if failure := failure or (None if lines else "reported no samples"):
             log.seek(0)
             print(f"{log.read()}\n{step.name} on {step.system} {failure}", file=sys.stderr, flush=True)

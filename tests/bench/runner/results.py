@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -37,7 +38,11 @@ class Result:
     cells: list[Cell] = field(default_factory=list)
 
     def add(self, new: Cell) -> None:
-        """Adds samples to their cell, with six significant digits. Raises ValueError if the cell has another unit."""
+        """Adds samples to their cell, with six significant digits. Raises ValueError if they are invalid or the cell has another unit."""
+        if not all(isinstance(name, str) for name in (new.table, new.case, new.column, new.unit)):
+            raise ValueError(f"the table, the case, the column and the unit must be strings in {new}")
+        if not all(isinstance(value, int | float) and math.isfinite(value) for value in new.values):
+            raise ValueError(f"{new.case} has a value that is not a finite number")
         cell = next((c for c in self.cells if (c.table, c.case, c.column) == (new.table, new.case, new.column)), None)
         if cell is None:
             self.cells.append(cell := Cell(new.table, new.case, new.column, new.unit))

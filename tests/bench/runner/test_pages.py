@@ -81,3 +81,31 @@ def test_updating_the_pages_refuses_other_arguments(other: str, capsys: pytest.C
     with pytest.raises(SystemExit):
         parse(["--pages", other])
     assert "--pages measures nothing" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "<!-- bench one -->\nThis text must survive.\n<!-- bench one t -->",
+        "<!-- bench one t-->",
+        "<!-- bench one t pear=Ray -->",
+        "<!-- bench one t Ray -->",
+        "<!-- bench one t peer=Ray peer=Dask -->",
+        '<!-- bench one t columns="Ray -->',
+    ],
+)
+def test_a_malformed_marker_is_refused(root: Path, start: str) -> None:
+    text = f"{start}\n<!-- end bench -->\n"
+    (root / "README.md").write_text(text)
+    with pytest.raises(ValueError, match=r"README\.md: .*one"):
+        pages.write(root)
+    assert (root / "README.md").read_text() == text
+
+
+@pytest.mark.parametrize("marker", ["typo t", "one typo", "one t peer=typo", "one t columns=Ray;typo"])
+def test_an_unknown_name_in_a_marker_is_reported(root: Path, marker: str) -> None:
+    save(root / pages.RESULTS / "one.json", [replace(RESULT, failures=[])])
+    (root / "README.md").write_text(f"<!-- bench {marker} -->\n<!-- end bench -->\n")
+    pages.write(root)
+    (problem,) = pages.problems(root)
+    assert marker in problem
