@@ -9,7 +9,7 @@ import pytest
 from sample import ROOT
 
 from . import pages
-from .__main__ import parse
+from .flags import parse
 from .results import Cell, Result, save
 from .suites import SUITES
 
@@ -29,6 +29,7 @@ def test_the_committed_pages_match_the_committed_results() -> None:
 
 def test_every_suite_has_a_page_that_the_index_lists() -> None:
     assert {path.stem for path in (ROOT / pages.RESULTS).glob("*.md")} == {"README", *SUITES}
+    assert set(pages.recorded(ROOT)) == set(SUITES)
     index = (ROOT / pages.RESULTS / "README.md").read_text()
     assert [name for name in SUITES if f"({name}.md)" not in index] == []
 

@@ -12,7 +12,7 @@ import psutil  # type: ignore[import-untyped]
 import pytest
 
 from . import __main__ as command
-from . import pages, provenance
+from . import flags, pages, provenance
 from .execution import Step, Suite, in_turn, run
 from .results import Cell, Result, load
 from .suites import SUITES
@@ -101,19 +101,19 @@ def test_a_failed_suite_is_saved_before_the_next_one_runs(tmp_path: Path, monkey
 def test_wrong_arguments_are_refused(arguments: str, message: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(provenance, "commit", lambda: "abc" + provenance.MODIFIED)
     with pytest.raises(SystemExit):
-        command.parse(arguments.split())
+        flags.parse(arguments.split())
     assert message in capsys.readouterr().err
 
 
 def test_a_filter_skips_suites_that_were_not_named() -> None:
-    assert list(command.chosen(command.parse(["--on", "Dask"]))) == ["workloads"]
+    assert list(flags.chosen(flags.parse(["--on", "Dask"]))) == ["workloads"]
 
 
 @pytest.mark.parametrize("name", [".", "file/all.json"])
 def test_an_unwritable_file_is_refused_before_the_run(name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(SystemExit):
-        command.parse(["--json", str(tmp_path / name)])
+        flags.parse(["--json", str(tmp_path / name)])
     assert "cannot write" in capsys.readouterr().err
 
 
