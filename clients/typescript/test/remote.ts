@@ -1,5 +1,6 @@
 // What the tests have workers in Node.js run.
 import { appendFileSync } from "node:fs";
+import { stat } from "node:fs/promises";
 
 import * as mobula from "../src/index.js";
 import { heldBy } from "../src/refs.js";
@@ -176,3 +177,16 @@ export const Probe = mobula.actor(
     }
   },
 );
+
+/** Sends requests to the thread pool until the library of lost-wakeup.test.ts has dropped three wakeups. Reports whether that happened. */
+export const readWithLostWakeup = mobula.remote("readWithLostWakeup", async () => {
+  let lost = 0; // A thread that is still awake could hide a single loss.
+  for (let i = 0; i < 1000 && lost < 3; i++) {
+    process.env.LOSE_WAKEUP = "1";
+    const read = stat("/");
+    if (!process.env.LOSE_WAKEUP) lost++;
+    delete process.env.LOSE_WAKEUP;
+    await read;
+  }
+  return lost === 3;
+});

@@ -1,6 +1,7 @@
 import type { Import } from "./find.js";
 import { type ModuleLoad, suppressDriverServers } from "./module-load.js";
 import { takeOver } from "./takeover.js";
+import { recoverLostWakeups } from "./thread-pool.js";
 
 /** The global variables that `node -e` defines for its script. Modules would take them for signs of CommonJS. */
 const SCRIPT_GLOBALS = ["require", "module", "exports", "__filename", "__dirname"];
@@ -9,6 +10,7 @@ const SCRIPT_GLOBALS = ["require", "module", "exports", "__filename", "__dirname
 export async function start(load: Import, program: string, loads: Map<string, ModuleLoad>): Promise<void> {
   for (const name of SCRIPT_GLOBALS) Reflect.deleteProperty(globalThis, name);
   suppressDriverServers();
+  recoverLostWakeups();
   const role = await takeOver(); // before the rest is loaded: the node waits for it
   const [{ serveNode }, { Finder }] = await Promise.all([import("./serve.js"), import("./find.js")]);
   await serveNode(role, new Finder(load, program, loads));
