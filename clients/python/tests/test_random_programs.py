@@ -6,10 +6,11 @@ import os
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import pytest
 from random_programs import guarantees
-from random_programs.cluster import ALL_SLOTS, SERVERS, TIMEOUT_S, Cluster
+from random_programs.cluster import ALL_SLOTS, SERVERS, TIMEOUT_S, Cluster, Node
 from random_programs.network import Loopback
 from random_programs.program import FAULTS, OPERATIONS, OPTIONAL, generate
 from random_programs.rounds import run_round
@@ -43,6 +44,23 @@ def _cluster(binaries: Mapping[str, str]) -> Iterator[Cluster]:
 def earlier() -> str:
     """The mobula program of the earlier version."""
     return os.environ.get("MOBULA_EARLIER_BINARY") or pytest.skip("needs a second build: make upgrade-test")
+
+
+def test_a_descriptor_that_closes_during_the_count_is_left_out(monkeypatch, tmp_path) -> None:
+    paths = [tmp_path / name for name in ("closing", "open")]
+    for path in paths:
+        path.symlink_to(f"socket:[{path.name}]")
+    readlink = os.readlink
+
+    def close_and_read(path):
+        paths[0].unlink(missing_ok=True)
+        return readlink(path)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("pathlib.Path.iterdir", lambda _: paths)
+        patch.setattr(os, "readlink", close_and_read)
+        targets = Node.descriptors(SimpleNamespace(pid=0))
+    assert targets == ["socket:[open]"]
 
 
 def test_the_seeds_cover_every_operation_and_fault() -> None:

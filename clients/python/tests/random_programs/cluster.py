@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import os
 from collections.abc import Mapping
@@ -35,7 +36,11 @@ class Node(nodes.Node):
 
     def descriptors(self) -> list[str]:
         """Returns what the open descriptors of the process refer to."""
-        return [os.path.realpath(path).rpartition("/fd/")[2] for path in Path(f"/proc/{self.pid}/fd").iterdir()]
+        targets = []
+        for path in Path(f"/proc/{self.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # The process may have closed the descriptor since the listing.
+                targets.append(os.readlink(path))
+        return targets
 
     def await_rejoin(self) -> None:
         """Waits until the node, which has lost its lease, has joined again."""
