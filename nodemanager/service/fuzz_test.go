@@ -88,6 +88,7 @@ func templates() []*mobulav1.Template {
 		change(m, m.Options)
 		return m
 	}
+	grouped := func(m *mobulav1.Template, _ *mobulav1.Options) { inGroup(groupID(1), -1)(m) }
 	zero, one := int32(0), int32(1)
 	all := []*mobulav1.Template{
 		of(aFunction, func(*mobulav1.Template, *mobulav1.Options) {}),
@@ -107,6 +108,8 @@ func templates() []*mobulav1.Template {
 			m.NumReturns, o.MaxTaskRetries, o.RetryExceptions, o.RetryDelayNs = 2, &one, true, new(int64)
 		}),
 		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Streaming = true }), // refused
+		of(aFunction, grouped),
+		of(anActor, grouped),
 	}
 	for i, m := range all {
 		m.Id = uint32(i + 1)
@@ -170,7 +173,7 @@ func (s *script) submit(st *state) message {
 
 // client makes a frame that a driver or a worker sends.
 func (s *script) client(st *state) message {
-	switch s.choose(16) {
+	switch s.choose(18) {
 	case 0, 1, 2, 3, 4:
 		return s.submit(st)
 	case 5, 6:
@@ -204,6 +207,10 @@ func (s *script) client(st *state) message {
 		return &mobulav1.Unpin{ObjectIds: s.objects(st)}
 	case 14:
 		return &mobulav1.GrantRequest{Id: st.sequence, Bytes: uint64(s.choose(3)+1) << 20, Withdraw: s.flag()}
+	case 15:
+		return groupCreation(groupRequest(byte(s.choose(3)), int64(s.choose(4)+1)))
+	case 16:
+		return groupRemoval(groupID(byte(s.choose(3))))
 	default:
 		return &mobulav1.Query{Id: 1, Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: "n"}}}
 	}
@@ -280,6 +287,7 @@ type fuzzed struct {
 func newFuzzed(p *peer, name string) *fuzzed {
 	f := &fuzzed{peer: p, name: name, calls: make(chan running, 1<<12), lanes: make(chan uint32, 1<<12), acks: make(chan struct{}, 1), ended: make(chan struct{}), log: p.t.Logf}
 	go f.listen()
+	f.say(groupCreation(groupRequest(1, 1))) // Some of the templates name this group.
 	for _, m := range templates() {
 		f.say(m)
 	}
@@ -416,11 +424,31 @@ func (g *game) later() {
 	g.locked(func(n *Node) { n.sched.Tick(n.loop.eventTime + int64(2*time.Hour)) })
 }
 
+// outliveDriver closes the driver's session, and lets the workers send frames before their processes exit.
+func (g *game) outliveDriver(s *script) {
+	g.locked(func(*Node) {
+		for _, wk := range g.workers {
+			wk.process.stubborn = true
+		}
+	})
+	g.driver.hungUp()
+	for _, wk := range g.workers {
+		for range 20 {
+			if wk.hear(); s.choose(4) == 1 {
+				wk.say(s.worker(&wk.state))
+			} else {
+				wk.say(s.client(&wk.state))
+			}
+		}
+		wk.crash()
+	}
+}
+
 // play runs a script against a node and checks that nothing is left.
 func play(t *testing.T, data []byte) {
 	t.Helper()
 	w := open(t, func(c *Config) {
-		c.Resources.CPUs = 2 * unit
+		c.Resources.CPUs = 3 * unit
 		c.Scheduler.StartBackoffNs, c.Scheduler.PipelineTargetNs = 1, int64(time.Second)
 	})
 	g := &game{world: w, s: &script{data: data}, driver: newFuzzed(w.driver(), "driver")}
@@ -435,6 +463,9 @@ func play(t *testing.T, data []byte) {
 	other := w.driver()
 	other.silence() // the node lives
 	other.goodbye()
+	if again := (&script{data: data}); again.flag() {
+		g.outliveDriver(again)
+	}
 	g.driver.hungUp()
 	for _, wk := range g.workers {
 		if wk.gone() {

@@ -231,6 +231,8 @@ func (pg *placementGroups) validate(s *session, q *mobulav1.CreatePlacementGroup
 		}
 	}
 	switch {
+	case s.job.Ended(): // Workers and peers send frames until they learn of the job's end.
+		return "the job has ended"
 	case len(q.GetPlacementGroupId()) != 16:
 		return fmt.Sprintf("the id of a placement group has 16 bytes, not %d", len(q.GetPlacementGroupId()))
 	case pg.byID[[16]byte(q.GetPlacementGroupId())] != nil:

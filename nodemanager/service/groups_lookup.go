@@ -139,9 +139,7 @@ func (pg *placementGroups) namedGroup(ctx context.Context, s *session, name stri
 func (pg *placementGroups) createNamed(ctx context.Context, s *session, q *mobulav1.CreatePlacementGroup, r *mobulav1.Reply) error {
 	var p *placementGroup
 	pg.loop.locked(func() {
-		if s.job.Ended() {
-			r.Error = badRequest("the job has ended")
-		} else if r.Error = pg.create(s, q); r.Error == nil {
+		if r.Error = pg.create(s, q); r.Error == nil {
 			p = pg.byID[[16]byte(q.GetPlacementGroupId())]
 		}
 	})

@@ -10,20 +10,33 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// group creates a placement group with one bundle for each number of CPUs. It returns the id and the error.
-func (p *peer) group(number byte, change func(*mobulav1.CreatePlacementGroup), cpus ...int64) ([]byte, *mobulav1.ErrorValue) {
-	p.t.Helper()
-	q := &mobulav1.CreatePlacementGroup{
-		PlacementGroupId: append(make([]byte, 15), number), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
-	}
+func groupID(number byte) []byte { return append(make([]byte, 15), number) }
+
+// groupRequest describes a placement group with one bundle for each number of CPUs.
+func groupRequest(number byte, cpus ...int64) *mobulav1.CreatePlacementGroup {
+	q := &mobulav1.CreatePlacementGroup{PlacementGroupId: groupID(number), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK}
 	for _, c := range cpus {
 		q.Bundles = append(q.Bundles, &mobulav1.Bundle{Resources: map[string]int64{"CPU": c * unit}})
 	}
+	return q
+}
+
+func groupCreation(q *mobulav1.CreatePlacementGroup) *mobulav1.Query {
+	return &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q}}
+}
+
+func groupRemoval(gid []byte) *mobulav1.Query {
+	return &mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: gid}}}
+}
+
+// group creates the placement group of groupRequest. It returns the id and the error.
+func (p *peer) group(number byte, change func(*mobulav1.CreatePlacementGroup), cpus ...int64) ([]byte, *mobulav1.ErrorValue) {
+	p.t.Helper()
+	q := groupRequest(number, cpus...)
 	if change != nil {
 		change(q)
 	}
-	r := p.ask(&mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q}})
-	return q.GetPlacementGroupId(), r.GetError()
+	return q.GetPlacementGroupId(), p.ask(groupCreation(q)).GetError()
 }
 
 func (p *peer) groups(q *mobulav1.ListPlacementGroups) []*mobulav1.PlacementGroupInfo {
@@ -33,7 +46,7 @@ func (p *peer) groups(q *mobulav1.ListPlacementGroups) []*mobulav1.PlacementGrou
 
 func (p *peer) ungroup(gid []byte) {
 	p.t.Helper()
-	r := p.ask(&mobulav1.Query{Kind: &mobulav1.Query_RemovePlacementGroup{RemovePlacementGroup: &mobulav1.RemovePlacementGroup{PlacementGroupId: gid}}})
+	r := p.ask(groupRemoval(gid))
 	if r.GetError() != nil {
 		p.t.Fatal(r.GetError())
 	}
@@ -203,6 +216,27 @@ func TestGroupsEndWithTheirJobUnlessTheyAreDetached(t *testing.T) {
 	if other.freeCPUs() != free {
 		t.Errorf("%d free, want %d", other.freeCPUs(), free)
 	}
+}
+
+func TestAWorkerOfAnEndedJobCannotCreateAGroupOrADetachedActor(t *testing.T) {
+	t.Parallel()
+	w := open(t, fourCPUs)
+	d := w.driver()
+	c := d.submit(d.template(aFunction))
+	wk := w.worker()
+	wk.executes(c)
+	w.locked(func(*Node) { wk.process.stubborn = true })
+	d.hungUp()
+	expect[*mobulav1.Exit](wk)
+	for _, detached := range []bool{false, true} {
+		_, e := wk.group(1, func(q *mobulav1.CreatePlacementGroup) { q.Detached = detached }, 1)
+		if e.GetMessage() != "the job has ended" {
+			t.Errorf("detached %v: the error is %v", detached, e)
+		}
+	}
+	wk.failure(wk.submit(wk.template(anActor, detachedActor)), mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE)
+	wk.crash()
+	w.quiescent()
 }
 
 func TestNodesAreChosenByIDAndLabels(t *testing.T) {

@@ -125,6 +125,7 @@ func leftovers(n *Node) string {
 		{"objects", n.dir.Len()}, {"sessions", len(n.loop.sessions)}, {"jobs", len(n.jobs.byID)}, {"actors", len(n.actors.byID)},
 		{"workers", len(n.workers.byID)}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
 		{"tracked values", len(n.locations.byID)}, {"downloads", len(n.locations.downloads)}, {"holds at lenders", len(n.remote.lenders)},
+		{"placement groups", len(n.groups.byID) - len(n.groups.removedDetached)},
 	}
 	for _, c := range counts {
 		if c.n != 0 {
