@@ -92,15 +92,15 @@ func (o *drainOptions) run(cmd *cobra.Command, c *agent.Client, digits string) e
 		}
 		if !slices.Equal(told, now) && len(now) > 0 && time.Since(toldAt) >= drainNews {
 			told, toldAt = now, time.Now()
-			if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "it still has %s\n", clean(strings.Join(now, "; "))); err != nil {
+			if _, err := fmt.Fprintln(cmd.ErrOrStderr(), whyNotLeft(now)); err != nil {
 				return err
 			}
 		}
 		held = now
 		if o.timeout > 0 && time.Since(begun) >= o.timeout {
 			if !o.force {
-				return fmt.Errorf("node %s has not left within %v: it still has %s\nIt accepts no new work, and leaves when it is empty; --force stops it at once",
-					nodeIDOf(ref.GetNodeId()), o.timeout, clean(strings.Join(held, "; ")))
+				return fmt.Errorf("node %s has not left within %v: %s\nIt accepts no new work, and leaves when it is empty; --force stops it at once",
+					nodeIDOf(ref.GetNodeId()), o.timeout, whyNotLeft(held))
 			}
 			o.timeout = 0
 			if _, err := c.Drain(cmd.Context(), &mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason, Force: true}); err != nil {
@@ -113,6 +113,14 @@ func (o *drainOptions) run(cmd *cobra.Command, c *agent.Client, digits string) e
 			return cmd.Context().Err()
 		}
 	}
+}
+
+// whyNotLeft says why a draining node is still in the cluster. held is what the node has reported last.
+func whyNotLeft(held []string) string {
+	if len(held) == 0 {
+		return "it reports no work, so it is shutting down, or it or one of its peers does not answer"
+	}
+	return "it still has " + clean(strings.Join(held, "; "))
 }
 
 // ask asks the node what it still holds, and reports whether it has left. If asked is true, the drain has started, so a failed call may

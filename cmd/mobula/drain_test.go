@@ -36,6 +36,13 @@ func TestDrainedNodeLeavesWhenItsWorkHasEnded(t *testing.T) {
 	}
 }
 
+func TestDrainGivesAReasonIfTheNodeReportsNoWork(t *testing.T) {
+	t.Parallel()
+	if why := whyNotLeft(nil); !strings.Contains(why, "does not answer") {
+		t.Errorf("the reason is %q", why)
+	}
+}
+
 func TestDrainSaysWhatItCannotDo(t *testing.T) {
 	t.Parallel()
 	a, b := newDir(t), newDir(t)
