@@ -66,7 +66,10 @@ mount_host() {
 install_environment() {
   bind "$staging$source/lib" "$environment/lib" -o ro
   if [[ ! -e $environment/bin ]]; then
-    cp -a "$staging$source"/{bin,pyvenv.cfg} "$environment"
+    cp -a "$staging$source/bin" "$environment"
+    if [[ -e $staging$source/pyvenv.cfg ]]; then # A conda environment has no such file.
+      cp -a "$staging$source/pyvenv.cfg" "$environment"
+    fi
     grep -rlIFZ "$source" "$environment/bin" | xargs -0 sed -i "s|$source|$environment|g"
   fi
 }
