@@ -26,7 +26,6 @@ from mobula._calls.ids import ActorID, JobID, NodeID, PlacementGroupID, TaskID, 
 from mobula._calls.method import Actor, method
 from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator, ObjectRefGenerator
-from mobula._calls.typescript import typescript_actor, typescript_function
 from mobula._program.cluster import available_resources, cluster_resources, nodes, timeline
 from mobula._program.connection_state import ConnectionState, connection_state, watch_connection
 from mobula._program.context import get_gpu_ids, get_runtime_context
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
     from mobula import stubs as stubs
     from mobula import util as util
     from mobula._calls.typed import RemoteFunction
+    from mobula._calls.typescript import typescript_actor, typescript_function
     from mobula._debug.replay import replay
 else:
     from mobula._calls.function import RemoteFunction
@@ -106,4 +106,12 @@ def __getattr__(name: str) -> Any:
         from mobula._debug.replay import replay
 
         return replay
+    if name in ("typescript_actor", "typescript_function"):
+        from mobula._calls import typescript
+
+        return getattr(typescript, name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})

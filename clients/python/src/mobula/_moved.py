@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import importlib
 import sys
-from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
 
 _NEW_MODULES = {
     "_actor": ("_calls.handle", "_calls.actor", "_calls.describe"),
@@ -69,6 +71,8 @@ class _Finder:
     def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if not name.startswith("mobula.") or name[7:] not in _NEW_MODULES:
             return None
+        from importlib.machinery import ModuleSpec
+
         return ModuleSpec(name, _Loader())  # type: ignore[arg-type]
 
 

@@ -59,7 +59,7 @@ class Context(Mapping[str, Any]):
         return f"Context(address={self.address_info.get('address')!r}, node_id={self.address_info.get('node_id')!r})"
 
 
-@ctrl_c.raise_if_discarded()
+@ctrl_c.raise_if_discarded
 def init(
     address: str | Sequence[str] | None = None,
     *,
