@@ -11,6 +11,7 @@ import ray
 from ray.exceptions import ActorDiedError, RayActorError
 from support.eventually import eventually
 
+from .killing import kill_before_next_call
 from .waiting import alive
 
 pytestmark = pytest.mark.usefixtures("cluster")
@@ -67,7 +68,7 @@ def test_kill_twice_is_fine():
     actor = Actor.remote()
     pid = ray.get(actor.pid.remote())
     ray.kill(actor)
-    ray.kill(actor)
+    kill_before_next_call(actor)
     with pytest.raises(ActorDiedError):
         ray.get(actor.pid.remote(), timeout=60)
     eventually(lambda: not alive(pid))

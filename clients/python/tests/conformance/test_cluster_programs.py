@@ -18,6 +18,7 @@ from ray.util.queue import Queue
 from support.eventually import eventually
 
 from .conftest import BACKEND
+from .killing import kill_before_next_call
 from .nodes import NAMES, living, node_of, on, where
 from .waiting import alive
 
@@ -429,7 +430,7 @@ def test_a_detached_actor_outlives_its_program(drivers):
         return ray.get(ray.get_actor("store", namespace="kept").add.remote("c"))
 
     assert ray.get(use.options(**on("left")).remote(), timeout=60) == ["a", "b", "c"]
-    ray.kill(store)
+    kill_before_next_call(store)
     with pytest.raises(RayActorError):
         ray.get(store.add.remote("d"), timeout=60)
     eventually(lambda: not ray.util.list_named_actors(all_namespaces=True))

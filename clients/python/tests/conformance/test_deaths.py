@@ -24,6 +24,8 @@ from ray.exceptions import (
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 from support.eventually import eventually
 
+from .killing import kill_before_next_call
+
 pytestmark = pytest.mark.usefixtures("cluster")
 
 
@@ -112,7 +114,7 @@ def test_an_actor_with_a_name_is_called_by_it():
 def test_a_kill_is_called_a_kill():
     actor = Mortal.remote()
     ray.get(actor.pid.remote())
-    ray.kill(actor)
+    kill_before_next_call(actor)
     e = raised(actor.pid.remote(), ActorDiedError)
     assert "The actor is dead because it was killed by `ray.kill`" in str(e)
     assert "class_name: Mortal" in str(e)

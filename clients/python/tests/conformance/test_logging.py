@@ -220,7 +220,7 @@ def test_telling_of_errors_that_nobody_gets_can_be_switched_off(program):
 
 def test_what_children_of_a_task_print_has_the_name_of_the_task(program):
     done = program("""
-        import os, subprocess, sys, ray
+        import os, subprocess, sys, time, ray
         ray.init(num_cpus=1)
 
         @ray.remote
@@ -238,6 +238,7 @@ def test_what_children_of_a_task_print_has_the_name_of_the_task(program):
 
         for f in (first, second, third):
             ray.get(f.remote())
+        time.sleep(float(os.environ["SHOWN_S"]))
         ray.shutdown()
     """)
     both = done.stdout + done.stderr
