@@ -25,7 +25,9 @@ func readmeModule(t *testing.T) *module.Module {
 	if script == nil {
 		t.Fatal("the README does not show how to generate stubs")
 	}
-	if r := m.Run(t, "", nil, "bash", "-euo", "pipefail", "-c", string(script[1])); r.Err != nil {
+	// Until it has stubs, the reader's module does not import the client, so it lacks the checksums of the client's dependencies.
+	m.Write(t, "go.sum", regexp.MustCompile(`(?m)^go\.opentelemetry\.io/\S+ [^/ ]+ .*\n`).ReplaceAllString(m.Read(t, "go.sum"), ""))
+	if r := m.Run(t, "", []string{"GOSUMDB=off"}, "bash", "-euo", "pipefail", "-c", string(script[1])); r.Err != nil {
 		t.Fatalf("the README's commands: %v\n%s%s", r.Err, r.Stdout, r.Stderr)
 	}
 	return m
