@@ -61,6 +61,15 @@ func (x *Executor) OutlivesDriver(j *Job, parent *Task) bool {
 	return false
 }
 
+// OwnerLost records that the peer which has forwarded the task is disconnected. The task no longer outlives the driver, because its owner
+// could never stop it. The same applies to the actor that the task has created, unless the actor is detached.
+func (t *Task) OwnerLost() {
+	t.OutlivesDriver = false
+	if a := t.actor; a != nil && a.creation == t {
+		a.outlivesDriver = a.class.Detached
+	}
+}
+
 // DriverGone records that a job's driver has exited. It emits DetachJob or EndJob.
 func (l *Machine) DriverGone(j *Job) {
 	switch {

@@ -121,7 +121,11 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	}
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
-	t.OutlivesDriver = s.worker != nil && s.worker.OutlivesDriver(&s.job.Job, ts.parentTask(t.parent))
+	if s.worker != nil {
+		t.OutlivesDriver = s.worker.OutlivesDriver(&s.job.Job, ts.parentTask(t.parent))
+	} else if s.link != nil {
+		t.OutlivesDriver = m.GetOutlivesDriver()
+	}
 	if tmpl.options.GetStreaming() {
 		t.extend().Stream = &lifecycle.Stream{Sequence: m.GetSequence(), Reader: s.caller()}
 	}

@@ -124,6 +124,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	n.groups.nodeLost(l)
 	n.detachedGroups.linkEnded(l)
 	n.loop.goBackground(func() { _ = l.bytes.Close() }) // Close fails the running pulls and waits for them.
+	n.relinker.noteOwnerLost(l)
 	if j.driverLink == l {
 		n.relinker.onLinkClosed(j, cause, err)
 	}

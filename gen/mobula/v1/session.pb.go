@@ -1718,6 +1718,8 @@ type Submit struct {
 	// Between nodes: the number of the actor's uncounted restarts, which draining a node caused. They do not count
 	// against max_restarts.
 	Spared uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`
+	// Between nodes: the task descends from a detached actor, so the exit of the job's driver does not stop it.
+	OutlivesDriver bool `protobuf:"varint,15,opt,name=outlives_driver,json=outlivesDriver,proto3" json:"outlives_driver,omitempty"`
 	// Between nodes, for a call of a method: a number for the process that has made the call. Only calls with the same number keep their order.
 	Caller uint32 `protobuf:"fixed32,20,opt,name=caller,proto3" json:"caller,omitempty"`
 	// Display name of the task, instead of the name in its template's options; at most Limits.name_bytes. See Welcome.submit_names.
@@ -1854,6 +1856,13 @@ func (x *Submit) GetSpared() uint32 {
 		return x.Spared
 	}
 	return 0
+}
+
+func (x *Submit) GetOutlivesDriver() bool {
+	if x != nil {
+		return x.OutlivesDriver
+	}
+	return false
 }
 
 func (x *Submit) GetCaller() uint32 {
@@ -5936,7 +5945,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\xe8\x03\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\x91\x04\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -5955,7 +5964,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x06parent\x18\v \x01(\x04R\x06parent\x12\x1a\n" +
 	"\bkeywords\x18\f \x03(\tR\bkeywords\x12 \n" +
 	"\vincarnation\x18\r \x01(\rR\vincarnation\x12\x16\n" +
-	"\x06spared\x18\x0e \x01(\rR\x06spared\x12\x16\n" +
+	"\x06spared\x18\x0e \x01(\rR\x06spared\x12'\n" +
+	"\x0foutlives_driver\x18\x0f \x01(\bR\x0eoutlivesDriver\x12\x16\n" +
 	"\x06caller\x18\x14 \x01(\aR\x06caller\x12\x12\n" +
 	"\x04name\x18\x15 \x01(\tR\x04name\x12\x18\n" +
 	"\abaggage\x18\x1e \x01(\tR\abaggage\"U\n" +

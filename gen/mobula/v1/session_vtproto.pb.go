@@ -966,6 +966,16 @@ func (m *Submit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xa5
 	}
+	if m.OutlivesDriver {
+		i--
+		if m.OutlivesDriver {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
 	if m.Spared != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Spared))
 		i--
@@ -5042,6 +5052,9 @@ func (m *Submit) SizeVT() (n int) {
 	}
 	if m.Spared != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Spared))
+	}
+	if m.OutlivesDriver {
+		n += 2
 	}
 	if m.Caller != 0 {
 		n += 6
@@ -9350,6 +9363,26 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.OutlivesDriver = bool(v != 0)
 		case 20:
 			if wireType != 5 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Caller", wireType)
@@ -21391,6 +21424,26 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.OutlivesDriver = bool(v != 0)
 		case 20:
 			if wireType != 5 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Caller", wireType)

@@ -319,7 +319,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "caller", "name", "baggage")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -334,6 +334,7 @@ class Submit(_message.Message):
     KEYWORDS_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
+    OUTLIVES_DRIVER_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     BAGGAGE_FIELD_NUMBER: _ClassVar[int]
@@ -351,10 +352,11 @@ class Submit(_message.Message):
     keywords: _containers.RepeatedScalarFieldContainer[str]
     incarnation: int
     spared: int
+    outlives_driver: bool
     caller: int
     name: str
     baggage: str
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ...) -> None: ...
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ...) -> None: ...
 
 class Put(_message.Message):
     __slots__ = ("object_id", "value", "call_site")
