@@ -1,11 +1,10 @@
 """The tasks and actors that a detached actor starts on other nodes."""
 
 import os
-import time
 
 import pytest
 from conformance.waiting import alive
-from support.eventually import eventually
+from support.eventually import SECONDS, eventually
 
 import mobula
 from mobula.cluster_utils import Cluster
@@ -25,8 +24,7 @@ def cluster(binary):
 @mobula.remote(num_cpus=0, max_retries=0)
 def hold(pid_file, release):
     pid_file.write_text(str(os.getpid()))
-    while not release.exists():
-        time.sleep(0.05)
+    eventually(release.exists, seconds=10 * SECONDS)  # A test that waits for the task to be stopped must time out first.
     return os.getpid()
 
 
