@@ -26,6 +26,7 @@ def check_bundles(bundles: object) -> None:
         for name, quantity in bundle.items():
             if not isinstance(name, str) or isinstance(quantity, bool) or not isinstance(quantity, int | float) or quantity < 0:
                 raise ValueError(f"{_BUNDLES} Got {name!r}: {quantity!r}.")
+            options.check_finite(name, quantity)
         if not any(bundle.values()):
             raise ValueError(f"Bundles cannot be an empty dictionary or resources with only 0 values. Got the bundle {dict(bundle)!r}.")
 

@@ -60,9 +60,16 @@ def _count(name: str, *, infinite: bool = True, default: int | None = None) -> O
     return Option((int, _NONE), lambda x: None if x is None or x >= low else f"The keyword '{name}' only accepts None, {words}.", default)
 
 
+def check_finite(name: str, quantity: float | None) -> None:
+    """Raises ValueError if the quantity of a resource is NaN or infinite."""
+    if quantity is not None and not abs(quantity) < float("inf"):  # Every comparison with NaN is false.
+        raise ValueError(f"The quantity of resource {name} must be a finite number, not {quantity}")
+
+
 def _bad_quantity(name: str, quantity: float) -> str | None:
     if quantity < 0:
         return f"The quantity of resource {name} cannot be negative"
+    check_finite(name, quantity)
     if isinstance(quantity, float) and quantity != 0 and int(quantity * UNITS) == 0:
         return f"The precision of the fractional quantity of resource {name} cannot go beyond 0.0001"
     return None

@@ -6,6 +6,8 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
+from mobula._calls.options import check_finite
+
 _STORE_MIN = 64 << 10  # bytes, as the node has it
 
 
@@ -13,6 +15,8 @@ def quantities(
     num_cpus: float | None, num_gpus: float | None, resources: Mapping[str, float] | None, store: int | None, memory: int | None
 ) -> dict[str, object]:
     """Returns the settings of a node, by the node's own names, that were asked for."""
+    for name, value in (("num_cpus", num_cpus), ("num_gpus", num_gpus), ("object_store_memory", store), ("memory", memory)):
+        check_finite(name, value)
     settings: dict[str, object] = {}
     for name, value in (("CPUs", num_cpus), ("GPUs", num_gpus), ("StoreBytes", store), ("Memory", memory)):
         if value is None:
@@ -29,6 +33,7 @@ def quantities(
         if reserved:
             raise ValueError(f"{', '.join(sorted(reserved))} of a node are set by num_cpus, num_gpus, _memory and object_store_memory")
         for kind, quantity in resources.items():
+            check_finite(kind, quantity)
             if quantity < 0:
                 raise ValueError(f"Resource quantities must be nonnegative. Violated by resource {kind!r} in {dict(resources)}.")
         settings["Resources"] = dict(resources)
