@@ -92,6 +92,11 @@ def test_every_public_name_is_there() -> None:
     assert mobula.__version__ == _version.__version__
 
 
+def test_dir_lists_the_public_names_that_are_imported_on_first_use() -> None:
+    done = python("-c", "import mobula; print(sorted(set(mobula.__all__) - set(dir(mobula))))")
+    assert done.stdout.strip() == "[]", done.stderr
+
+
 def can_compile() -> bool:
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
     return shutil.which(compiler[0]) is not None and Path(sysconfig.get_path("include"), "Python.h").is_file()
