@@ -32,3 +32,12 @@ def test_the_other_options_are_applied():
         impatient = NodeAffinitySchedulingStrategy(node["NodeID"], soft=False, _fail_on_unavailable=True)
         with pytest.raises(ValueError, match="_fail_on_unavailable"):
             mobula.remote(lambda: None).options(scheduling_strategy=impatient).remote()
+
+
+@pytest.mark.usefixtures("binary")
+@pytest.mark.parametrize(("given", "offered"), [(0.5, 0), (1.5, 1), (2.0, 2)])
+def test_a_fraction_of_a_gpu_is_dropped_with_a_warning(given, offered, recwarn):
+    with mobula.init("local", num_cpus=1, num_gpus=given):
+        assert mobula.cluster_resources().get("GPU", 0) == offered
+    warned = [w.filename for w in recwarn if f"num_gpus={given} is rounded down to {offered}" in str(w.message)]
+    assert warned == ([] if given == offered else [__file__])

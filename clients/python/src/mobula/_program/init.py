@@ -95,7 +95,7 @@ def init(
             ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a machine that is not a node.
             Several nodes of one cluster are given as a list or with commas. The program uses the first one that answers.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
-        num_gpus: the GPUs of a new node.
+        num_gpus: the GPUs of a new node. A fraction is rounded down, with a warning.
         resources: the custom resources of a new node, as quantities by name.
         labels: the labels of a new node, by which tasks and actors can select it.
         object_store_memory: the capacity of a new node's object store, in bytes.

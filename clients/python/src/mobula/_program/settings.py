@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -28,6 +29,12 @@ def quantities(
         settings[name] = value if name == "CPUs" else int(value)
         if name == "CPUs" and value == 0:
             settings["NoCPUs"] = True  # else the node takes those of the machine
+    if num_gpus is not None and num_gpus % 1:
+        warnings.warn(
+            f"num_gpus={num_gpus} is rounded down to {int(num_gpus)}, because a node has whole GPUs. "
+            "To share a GPU, ask for a fraction in the options of a task or an actor.",
+            stacklevel=4,
+        )
     if resources is not None:
         reserved = {"CPU", "GPU", "memory", "object_store_memory"} & set(resources)
         if reserved:
