@@ -115,6 +115,7 @@ func (ow *ownerTransfers) begin(l *link, lost *session, cause *mobulav1.ErrorVal
 				detached := actors[o.ID].GetDetached() && o.Live() && ownerLost(o)
 				if detached {
 					ow.search(o, l.job, l, cause)
+					borrowState(o).Apply(ownertransfer.TransferEnded) // The object leaves this transfer, and awaits only the search.
 				}
 				return detached
 			})
