@@ -61,15 +61,6 @@ func (x *Executor) OutlivesDriver(j *Job, parent *Task) bool {
 	return false
 }
 
-// OwnerLost records that the peer which has forwarded the task is disconnected. The task no longer outlives the driver, because its owner
-// could never stop it. The same applies to the actor that the task has created, unless the actor is detached.
-func (t *Task) OwnerLost() {
-	t.OutlivesDriver = false
-	if a := t.actor; a != nil && a.creation == t {
-		a.outlivesDriver = a.class.Detached
-	}
-}
-
 // DriverGone records that a job's driver has exited. It emits DetachJob or EndJob.
 func (l *Machine) DriverGone(j *Job) {
 	switch {
@@ -91,12 +82,12 @@ func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64)
 // OwnerGone stops actors and function tasks whose owner is gone, except those that outlive the driver.
 func (l *Machine) OwnerGone(actors []*Actor, tasks []*Task, gone *mobulav1.ErrorValue, now int64) {
 	for _, a := range actors {
-		if !a.outlivesDriver {
+		if a.StopsWithDriver() {
 			l.TerminateActor(a, gone, true, now)
 		}
 	}
 	for _, t := range tasks {
-		if !t.OutlivesDriver && t.Spec.Kind == Function {
+		if t.StopsWithDriver() && t.Spec.Kind == Function {
 			l.Stop(t, gone, t.executor != nil && t.executor.isolated, now)
 		}
 	}

@@ -80,10 +80,10 @@ type Task struct {
 	retries  int32 // retries that remain; -1 means no limit
 	missing  uint16
 
-	// Args is the number of arguments that are refs. The node manager sets Args and OutlivesDriver. They are stored here because they fit
+	// Args is the number of arguments that are refs. The node manager sets it. Args and OutlivesDriver are stored here because they fit
 	// into the struct's padding.
 	Args uint16
-	// OutlivesDriver means that the task keeps running after its driver exits.
+	// OutlivesDriver means that the task keeps running after its driver exits, unless its RemoteOwner is lost.
 	OutlivesDriver bool
 	// ArgFailed means that an argument has failed. The task does not run, and fails when its turn comes.
 	ArgFailed bool
@@ -104,6 +104,7 @@ type Extra struct {
 	// LineageOrder is set for a call that reconstructs lost results. It sorts such calls in the order in which they first finished, from 1.
 	LineageOrder uint64
 	stopped      *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
+	remoteOwner  *RemoteOwner         // set if the task descends from a detached actor through a peer
 	suspected    int32                // see attempts
 	oomKills     int32
 	pause        pauseState

@@ -75,12 +75,19 @@ func (ab *actorTable) disown(a *actor) {
 	ab.dead = without(ab.dead, a)
 }
 
+// recordedAsDetached reports whether an actor's record outlives its job. The driver's node cannot take over an actor with such a record.
+// So a restartable actor that this node creates for a peer's work gets an ordinary record while the job has a driver.
+func (a *actor) recordedAsDetached() bool {
+	mayBeTakenOver := a.HasRemoteOwner() && !a.creation.forwardedHere() && a.job.driverNode.known() && a.tmpl.options.GetMaxRestarts() != 0
+	return a.OutlivesDriver() && !mayBeTakenOver
+}
+
 // recordCreation records that an actor is being created. If done is not nil, it gets the control plane's answer.
 func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
 	o := a.tmpl.options
 	m := &mobulav1.CreateActor{
 		ActorId: a.id[:], JobId: a.job.id[:], Class: a.tmpl.frame.GetClass(), MaxRestarts: o.GetMaxRestarts(), Node: ab.nodeRef(),
-		Detached: a.OutlivesDriver(),
+		Detached: a.recordedAsDetached(),
 	}
 	if a.name != "" {
 		m.Name, m.Namespace, m.GetIfExists = a.name, a.namespace, o.GetGetIfExists()

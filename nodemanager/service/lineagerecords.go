@@ -113,7 +113,7 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 	case t != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		// A detached actor gets no record, because it may outlive the driver link. An actor with a checkpoint gets none, because the new
 		// owner would not have the checkpoint.
-		if a := t.actor(); a != nil && !t.forwardedHere() && a.State() != lifecycle.Dead && a.MayRestart() && !a.OutlivesDriver() && a.checkpoint.saved == nil {
+		if a := t.actor(); a != nil && !t.forwardedHere() && a.State() != lifecycle.Dead && a.MayRestart() && !a.recordedAsDetached() && a.checkpoint.saved == nil {
 			r = lr.addTaskRecord(o.ID, t.tmpl, a.spec.raw, a.spec.refs, depth)
 			a.lineage.recordAttempted(r)
 		}

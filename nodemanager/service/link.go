@@ -52,7 +52,8 @@ type link struct {
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	queries            sentQueries
-	roundTrip          scheduler.RoundTrip // measured with the requests for capacity reports
+	asOwner            lifecycle.RemoteOwner // the peer as the owner of work that outlives the driver
+	roundTrip          scheduler.RoundTrip   // measured with the requests for capacity reports
 
 	id          []byte            // chosen by the node that opened the link; empty if that node cannot be fenced
 	labels      map[string]string // the peer's labels, once it has reserved bundles over this link

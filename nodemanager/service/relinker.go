@@ -33,7 +33,7 @@ func (dr *driverRelinker) onLinkClosed(j *job, cause *mobulav1.ErrorValue, err e
 		dr.jobs.driverGone(j, err)
 		return
 	}
-	dr.stopWorkOf(j.driverLink, cause)
+	dr.stopWorkOf(j, j.driverLink, cause)
 	if dr.useOpenLink(j) {
 		return
 	}
@@ -66,37 +66,17 @@ func (dr *driverRelinker) useOpenLink(j *job) bool {
 
 // stopWorkOf stops the tasks and actors that a lost node owned on this node, and frees the bundles that it reserved. Detached actors and
 // groups are not affected.
-func (dr *driverRelinker) stopWorkOf(lost *link, cause *mobulav1.ErrorValue) {
-	actors, tasks := dr.workOf(lost)
+func (dr *driverRelinker) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValue) {
+	actors := slices.DeleteFunc(dr.actors.ofJob(j), func(a *lifecycle.Actor) bool { return a.Remote() || actorOf(a).creation.from.link != lost })
+	var tasks []*lifecycle.Task
+	for _, t := range slices.SortedFunc(slices.Values(j.unfinished(func(*scheduler.Class) bool { return true })), byID) {
+		if t.from.link == lost {
+			tasks = append(tasks, &t.Task)
+		}
+	}
 	dr.lifecycle.OwnerGone(actors, tasks, cause, dr.loop.now())
 	dr.loop.applyLifecycleEffects()
 	dr.groups.removeReservedFor(lost)
-}
-
-// noteOwnerLost makes the work that has come over a closed link stop with the driver link, even if it descends from a detached actor.
-func (dr *driverRelinker) noteOwnerLost(lost *link) {
-	if lost.job.Ended() {
-		return
-	}
-	actors, tasks := dr.workOf(lost)
-	for _, a := range actors {
-		actorOf(a).creation.OwnerLost()
-	}
-	for _, t := range tasks {
-		t.OwnerLost()
-	}
-}
-
-// workOf returns the actors and the unfinished tasks that have come over a closed link.
-func (dr *driverRelinker) workOf(lost *link) ([]*lifecycle.Actor, []*lifecycle.Task) {
-	j := lost.job
-	actors := slices.DeleteFunc(dr.actors.ofJob(j), func(a *lifecycle.Actor) bool { return a.Remote() || actorOf(a).creation.from.link != lost })
-	forwarded := slices.DeleteFunc(j.unfinished(func(*scheduler.Class) bool { return true }), func(t *task) bool { return t.from.link != lost })
-	tasks := make([]*lifecycle.Task, 0, len(forwarded))
-	for _, t := range slices.SortedFunc(slices.Values(forwarded), byID) {
-		tasks = append(tasks, &t.Task)
-	}
-	return actors, tasks
 }
 
 // driverNode is the node of a job's driver. The zero value means that the node is unknown, or that the driver is gone.

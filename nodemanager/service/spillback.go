@@ -173,7 +173,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	}
 	l.addForwarded(t, sb.loop.now())
 	m.Sequence, m.Template, m.CallSite, m.Parent = l.sequence, sb.templateNumber(l, t.tmpl), 0, 0
-	m.OutlivesDriver = t.OutlivesDriver
+	m.OutlivesDriver = !t.StopsWithDriver()
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
 	} else if t.Extra != nil && t.extend().movedRetry {

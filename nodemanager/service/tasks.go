@@ -122,9 +122,9 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
 	if s.worker != nil {
-		t.OutlivesDriver = s.worker.OutlivesDriver(&s.job.Job, ts.parentTask(t.parent))
-	} else if s.link != nil {
-		t.OutlivesDriver = m.GetOutlivesDriver()
+		ts.lifecycle.SubmittedBy(&t.Task, &s.worker.Executor, ts.parentTask(t.parent))
+	} else if s.link != nil && m.GetOutlivesDriver() {
+		ts.lifecycle.ForwardedBy(&t.Task, &s.link.asOwner)
 	}
 	if tmpl.options.GetStreaming() {
 		t.extend().Stream = &lifecycle.Stream{Sequence: m.GetSequence(), Reader: s.caller()}

@@ -8,6 +8,8 @@ from support.eventually import SECONDS, eventually
 
 import mobula
 from mobula.cluster_utils import Cluster
+from mobula.exceptions import ActorDiedError
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 NODES = ("head", "second", "third")
 
@@ -45,6 +47,16 @@ class Member:
 
     def get_child(self):
         return self.child
+
+    def run(self, function):
+        return function()
+
+
+@mobula.remote(num_cpus=0, resources={"second": 1})
+def create_on_second(**options):
+    """Returns an actor that the second node owns and runs, and that may restart on any node."""
+    here = NodeAffinitySchedulingStrategy(mobula.get_runtime_context().get_node_id(), soft=True)
+    return Member.options(scheduling_strategy=here, **options).remote()
 
 
 def member(node, **options):
@@ -89,16 +101,58 @@ def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster
     eventually(lambda: not any(map(alive, children + grandchildren)))
 
 
-@pytest.mark.parametrize("node", ["head", "third"])
+@pytest.mark.parametrize(("node", "driver_exits_first"), [("head", False), ("third", False), ("head", True)])
 @pytest.mark.short_lease
-def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node):
-    pids = start_work(member("second", lifetime="detached"), node, tmp_path)
-    other = get(member(node, name="other", lifetime="detached").pid.remote())  # It keeps the job on the node.
+def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node, driver_exits_first):
+    parent = member("second", lifetime="detached")
+    pids = start_work(parent, node, tmp_path)
+    grandchildren = start_work(get(parent.get_child.remote()), node, tmp_path)
+    other = member(node, name="other", lifetime="detached")  # It keeps the job on the node.
+    kept = start_work(other, node, tmp_path)
+    if driver_exits_first:
+        exit_driver(cluster)
     cluster.remove_node(cluster.named["second"], allow_graceful=False)
+    if not driver_exits_first:
+        exit_driver(cluster)
+
+    eventually(lambda: not any(map(alive, pids)))
+    if node == "head":  # Another node does not learn of the driver's exit while the job continues.
+        eventually(lambda: not any(map(alive, grandchildren)))
+    other = mobula.get_actor("other")
+    assert get(get(other.get_child.remote()).pid.remote()) == kept[0]
+    assert alive(kept[1])
+    mobula.kill(other)
+    eventually(lambda: not any(map(alive, grandchildren + kept)))
+
+
+def test_a_call_from_another_node_does_not_keep_the_work_of_an_ordinary_actor(cluster, tmp_path):
+    ordinary = member("head")
+    pids = get(member("second", lifetime="detached").run.remote(lambda: start_work(ordinary, "head", tmp_path)))
     exit_driver(cluster)
 
     eventually(lambda: not any(map(alive, pids)))
-    assert get(mobula.get_actor("other").pid.remote()) == other
+
+
+@pytest.mark.parametrize("name", [None, "child"])
+@pytest.mark.short_lease
+def test_a_restartable_descendant_is_taken_over_from_its_lost_owner(cluster, name):
+    parent = member("head", lifetime="detached")
+    child = get(parent.run.remote(lambda: get(create_on_second.remote(name=name, max_restarts=1, max_task_retries=1))))
+    before = get(child.pid.remote())
+    cluster.remove_node(cluster.named["second"], allow_graceful=False)
+
+    assert get(child.pid.remote()) != before
+
+
+@pytest.mark.parametrize("lifetime", [None, "detached"])
+@pytest.mark.short_lease
+def test_calls_fail_if_the_actor_of_a_returned_handle_is_lost_with_its_owner(cluster, lifetime):
+    child = get(member("second", lifetime="detached").start_child.remote("second", name="child", lifetime=lifetime))
+    get(child.pid.remote())
+    cluster.remove_node(cluster.named["second"], allow_graceful=False)
+
+    with pytest.raises(ActorDiedError):
+        get(child.pid.remote())
 
 
 def test_a_detached_child_outlives_a_job_that_has_ended_on_the_node_of_the_driver(cluster):
