@@ -76,7 +76,7 @@ func (ab *actorTable) disown(a *actor) {
 }
 
 // recordedAsDetached reports whether an actor's record outlives its job. The driver's node cannot take over an actor with such a record.
-// So a restartable actor that this node creates for a peer's work gets an ordinary record while the job has a driver.
+// So a restartable actor that this node creates for a peer's work gets an ordinary record, if this node knows the driver's node.
 func (a *actor) recordedAsDetached() bool {
 	mayBeTakenOver := a.HasRemoteOwner() && !a.creation.forwardedHere() && a.job.driverNode.known() && a.tmpl.options.GetMaxRestarts() != 0
 	return a.OutlivesDriver() && !mayBeTakenOver

@@ -74,7 +74,8 @@ type placementGroup struct {
 	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
 
 	creator        groupCreator
-	outlivesDriver bool // the group may have been created by work that outlives the driver
+	outlivesDriver bool                   // the group may have been created by work that outlives the driver
+	remoteOwner    *lifecycle.RemoteOwner // the peer on which that work depends, or nil
 
 	// The fields below are set if a peer owns the group and has reserved some of its bundles on this node.
 	partial  bool
@@ -128,7 +129,10 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 		State: mobulav1.PlacementGroupInfo_STATE_PENDING,
 	}
 	p.partial, p.from = s.link != nil, s.link
-	p.outlivesDriver = s.worker != nil && (s.worker.OutlivesDriver(&s.job.Job, nil) || len(s.worker.Actors()) == 0 && s.job.HasDetached())
+	if w := s.worker; w != nil {
+		p.outlivesDriver = w.OutlivesDriver(&s.job.Job, nil) || len(w.Actors()) == 0 && s.job.HasDetached()
+		p.remoteOwner = w.RemoteOwner(nil)
+	}
 	if !p.detached {
 		p.creator.actor = detachedActorIn(pg.actors, s.worker)
 	}
@@ -355,6 +359,11 @@ func (pg *placementGroups) removeAllOf(j *job) {
 	}
 }
 
+// stopsWithDriver reports whether neither the group nor its creator would outlive the driver.
+func (p *placementGroup) stopsWithDriver() bool {
+	return !p.detached && (!p.outlivesDriver || p.remoteOwner.Lost())
+}
+
 // removeWithDriver removes the groups of a job whose driver has exited, while detached actors keep the job running. A group stays if such an
 // actor runs in it.
 func (pg *placementGroups) removeWithDriver(j *job) {
@@ -365,7 +374,7 @@ func (pg *placementGroups) removeWithDriver(j *job) {
 		}
 	}
 	for _, p := range pg.byID {
-		if p.job == j && !p.detached && !p.partial && !p.outlivesDriver && !used[p] {
+		if p.job == j && !p.partial && p.stopsWithDriver() && !used[p] {
 			pg.remove(p)
 		}
 	}
@@ -374,7 +383,7 @@ func (pg *placementGroups) removeWithDriver(j *job) {
 // needDriver reports whether a job has groups that are removed when its driver exits.
 func (pg *placementGroups) needDriver(j *job) bool {
 	for _, p := range pg.byID {
-		if p.job == j && !p.removed && !p.detached && !p.outlivesDriver {
+		if p.job == j && !p.removed && p.stopsWithDriver() {
 			return true
 		}
 	}

@@ -18,13 +18,6 @@ import (
 
 // stopUndetached is called when the driver of a job with detached actors has exited. It stops all work that does not outlive the driver.
 func (n *Node) stopUndetached(j *job) {
-	actors, tasks := n.workOf(j)
-	n.lifecycle.JobDetached(&j.Job, actors, tasks, n.loop.now())
-	n.groups.removeWithDriver(j)
-}
-
-// workOf returns the actors and the unfinished tasks of a job that this node may stop.
-func (n *Node) workOf(j *job) ([]*lifecycle.Actor, []*lifecycle.Task) {
 	unfinished := j.unfinished(func(*scheduler.Class) bool { return true })
 	slices.SortFunc(unfinished, byID)
 	tasks := make([]*lifecycle.Task, 0, len(unfinished))
@@ -32,7 +25,9 @@ func (n *Node) workOf(j *job) ([]*lifecycle.Actor, []*lifecycle.Task) {
 		tasks = append(tasks, &t.Task)
 	}
 	// The owner of a remote actor decides whether it stops. Until then, the job's detached actors may call it.
-	return slices.DeleteFunc(n.actors.ofJob(j), (*lifecycle.Actor).Remote), tasks
+	actors := slices.DeleteFunc(n.actors.ofJob(j), (*lifecycle.Actor).Remote)
+	n.lifecycle.JobDetached(&j.Job, actors, tasks, n.loop.now())
+	n.groups.removeWithDriver(j)
 }
 
 // endJob stops and frees everything that a job has on this node.
@@ -129,11 +124,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	n.groups.nodeLost(l)
 	n.detachedGroups.linkEnded(l)
 	n.loop.goBackground(func() { _ = l.bytes.Close() }) // Close fails the running pulls and waits for them.
-	if l.asOwner.Lose(&j.Job) {
-		actors, tasks := n.workOf(j)
-		n.lifecycle.StopOrphans(actors, tasks, cause, n.loop.now())
-		n.loop.applyLifecycleEffects()
-	}
+	l.asOwner.Lose()
 	if j.driverLink == l {
 		n.relinker.onLinkClosed(j, cause, err)
 	}

@@ -9,6 +9,7 @@ from support.eventually import SECONDS, eventually
 import mobula
 from mobula.cluster_utils import Cluster
 from mobula.exceptions import ActorDiedError
+from mobula.util import placement_group
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 NODES = ("head", "second", "third")
@@ -101,19 +102,16 @@ def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster
     eventually(lambda: not any(map(alive, children + grandchildren)))
 
 
-@pytest.mark.parametrize(("node", "driver_exits_first"), [("head", False), ("third", False), ("head", True)])
+@pytest.mark.parametrize("node", ["head", "third"])
 @pytest.mark.short_lease
-def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node, driver_exits_first):
+def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node):
     parent = member("second", lifetime="detached")
     pids = start_work(parent, node, tmp_path)
     grandchildren = start_work(get(parent.get_child.remote()), node, tmp_path)
     other = member(node, name="other", lifetime="detached")  # It keeps the job on the node.
     kept = start_work(other, node, tmp_path)
-    if driver_exits_first:
-        exit_driver(cluster)
     cluster.remove_node(cluster.named["second"], allow_graceful=False)
-    if not driver_exits_first:
-        exit_driver(cluster)
+    exit_driver(cluster)
 
     eventually(lambda: not any(map(alive, pids)))
     if node == "head":  # Another node does not learn of the driver's exit while the job continues.
@@ -123,6 +121,29 @@ def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_
     assert alive(kept[1])
     mobula.kill(other)
     eventually(lambda: not any(map(alive, grandchildren + kept)))
+
+
+@pytest.mark.short_lease
+def test_the_placement_group_of_a_descendant_whose_owner_is_lost_is_removed(cluster):
+    child = get(member("second", lifetime="detached").start_child.remote("head"))
+    assert get(child.run.remote(lambda: placement_group([{"CPU": 2, "head": 1}]).wait(60)))
+    get(member("head", lifetime="detached").pid.remote())
+    cluster.remove_node(cluster.named["second"], allow_graceful=False)
+    exit_driver(cluster)
+
+    assert placement_group([{"CPU": 2, "head": 1}]).wait(SECONDS)
+
+
+@pytest.mark.short_lease
+def test_a_descendant_that_is_in_use_survives_the_loss_of_its_owner_after_the_driver_exits(cluster):
+    get(member("head", name="parent", lifetime="detached").pid.remote())
+    exit_driver(cluster)
+    create = mobula.remote(num_cpus=0, resources={"second": 1})(lambda: member("head", max_restarts=1))
+    child = get(mobula.get_actor("parent").run.remote(lambda: get(create.remote())))
+    pid = get(child.pid.remote())
+    cluster.remove_node(cluster.named["second"], allow_graceful=False)
+
+    assert get(child.pid.remote()) == pid
 
 
 def test_a_call_from_another_node_does_not_keep_the_work_of_an_ordinary_actor(cluster, tmp_path):
