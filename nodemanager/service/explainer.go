@@ -43,7 +43,7 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 		return fmt.Sprintf("ready, %d bytes", v.Size)
 	}
 	t, ok := latestProducer(o)
-	if x := ex.remote.get(o.ID); x != nil && !ok {
+	if x := ex.remote.get(o.ID); x != nil && (!ok || x.awaited) {
 		return "is produced at " + x.link.name()
 	}
 	if !ok {

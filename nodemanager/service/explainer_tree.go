@@ -171,7 +171,7 @@ func (ex *explainer) producingPeer(o *ownership.Object) *link {
 	switch x := ex.remote.get(o.ID); {
 	case o.Value() != nil:
 		return nil
-	case ok:
+	case ok && (x == nil || !x.awaited):
 		return t.forwardedTo()
 	case x != nil:
 		return x.link

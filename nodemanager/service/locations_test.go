@@ -19,6 +19,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/location"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
@@ -604,5 +605,26 @@ func TestLineageIsDroppedIfItsResultIsFreedAsItsNodeIsLost(t *testing.T) {
 			t.Errorf("%d bytes of lineage are left", j.lineage.Bytes())
 		}
 	})
+	c.end()
+}
+
+func TestLineageIsDroppedIfItsResultIsFreedAsAnotherObjectTakesItsID(t *testing.T) {
+	t.Parallel()
+	c := openValueCluster(t, 1, 1<<20)
+	made := c.produce()
+	c.head.locked(func(n *Node) {
+		o := n.dir.Lookup(made.object(0))
+		j, l := jobOf(o), n.remote.upstreamOf(o)
+		if err := n.dir.Release(o, j.driver.id); err != nil || j.lineage.Bytes() == 0 {
+			t.Errorf("the lineage has %d bytes, error %v", j.lineage.Bytes(), err)
+		}
+		n.remote.trackHeld(l, &ownership.Object{ID: o.ID})
+		n.applyEffects()
+		if j.lineage.Bytes() != 0 {
+			t.Errorf("%d bytes of lineage are left", j.lineage.Bytes())
+		}
+		n.remote.forget(o.ID)
+	})
+	c.members[0].awaitObjects(0)
 	c.end()
 }

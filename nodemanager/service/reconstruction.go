@@ -154,6 +154,7 @@ func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 			continue // it was resubmitted for another of its objects
 		}
 		rs.log.Info("reconstructing a task whose results were lost", "function", t.tmpl.name, "task", t.id())
+		rs.remote.stopAwaiting(t)
 		run, a := rs.tasks.newReconstruction(t), t.actor()
 		if a == nil {
 			rs.tasks.schedule(run)

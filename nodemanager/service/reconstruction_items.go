@@ -43,11 +43,8 @@ func (rs *reconstructor) awaitItemsAt(l *link, t *task) {
 		if oid.Task() != t.id() {
 			continue
 		}
-		if o := rs.remote.get(oid).object; o.Live() && itemStateOf(o) != nil && o.Value() != nil && o.Value().Stored {
-			rs.remote.release(oid)
-			if rs.objectLost(o, pullFailedError(oid, l, transfer.ErrGone)) {
-				rs.reconstruct([]*ownership.Object{o})
-			}
+		if x := rs.remote.get(oid); x.object.Live() && itemStateOf(x.object) != nil && x.storesBytes() {
+			rs.remote.reconstructOrFail(x, pullFailedError(oid, l, transfer.ErrGone))
 		}
 	}
 }

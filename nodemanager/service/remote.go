@@ -89,6 +89,10 @@ func (ro *remoteObjects) track(l *link, o *ownership.Object) {
 
 // trackHeld is like track, for an object on which the peer has already given this node a hold.
 func (ro *remoteObjects) trackHeld(l *link, o *ownership.Object) {
+	if x := ro.byID[o.ID]; x != nil && !x.object.Live() { // It was freed during this event, and its effect will not find the record.
+		ro.release(o.ID)
+		ro.reconstruction.becameLocal(x.object)
+	}
 	ro.locations.forget(o.ID)
 	ro.byID[o.ID] = &remoteObject{link: l, object: o, held: true}
 }
@@ -127,6 +131,9 @@ type remoteObject struct {
 	held        bool                 // this node has a hold on the object at the peer
 	primaryLost *mobulav1.ErrorValue // how the primary copy was lost; set until another node has kept its copy
 	failure     *mobulav1.ErrorValue // why the pull failed; set only while the waiters are called
+
+	awaited      bool  // the value is lost, and the peer will send its replacement; see remote_replacement.go
+	replacements uint8 // how often a replacement was requested
 }
 
 // newBorrowedObject returns the record of an object that is not in the directory yet.
@@ -208,11 +215,13 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 			return false
 		}
 	case *task: // a call that was forwarded to the actor's owner, which has placed the actor on this node
-		if !kept && (t.from.link == nil || m.forwardedTo() != t.from.link || o.Value() != nil) {
+		if !kept && !ro.handOverToRepeat(t, o) && (t.from.link == nil || m.forwardedTo() != t.from.link || o.Value() != nil) {
 			return false
 		}
 	default:
-		return false
+		if !ro.handOverToRepeat(t, o) {
+			return false
+		}
 	}
 	x := t.extend()
 	if x.adopted == nil {
@@ -285,11 +294,14 @@ func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, err 
 	return true
 }
 
-// onOwnerResult handles the outcome of a borrowed object.
+// onOwnerResult handles the outcome of a borrowed object, or the replacement of a lost result.
 func (ro *remoteObjects) onOwnerResult(s *session, m *mobulav1.Result) error {
 	oid, err := id.ObjectFromBytes(m.GetObjectId())
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
+	}
+	if x := ro.byID[oid]; x != nil && x.awaited && x.link == s.link {
+		return ro.onReplacement(s, x, m.GetValue())
 	}
 	o := ro.dir.Lookup(oid)
 	if o == nil || o.Value() != nil {
@@ -392,7 +404,7 @@ func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 		if o == nil || o.Value() != nil && !o.Value().Stored { // an inline value is local, and the loss of an actor is handled separately
 			continue
 		}
-		if ro.reconstruction.objectLost(o, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause))) {
+		if ro.reportLoss(o, x, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause))) {
 			due = append(due, o)
 		}
 	}

@@ -32,6 +32,7 @@ type streamRouter struct {
 // it.
 type remoteItems interface {
 	get(key id.Object) *remoteObject
+	handOverToRepeat(t *task, o *ownership.Object) bool
 	release(oid id.Object)
 	trackHeld(l *link, o *ownership.Object)
 }
@@ -132,7 +133,7 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 }
 
 // enterItem adds a pending item to the directory. old is the object that has the item's id, or nil. If old is a borrowed object without a
-// local value, it becomes the item, so that its waiters get the new value.
+// local value, it becomes the item, so that its waiters get the new value. So does a lost item of an earlier run of the call.
 func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object) *item {
 	x := &item{task: t, object: old}
 	x.recovery.Record = x
@@ -140,6 +141,7 @@ func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object)
 	case old != nil && (awaitingOwner(old) || remote != nil && remote.object == old && taskOfObject(old) == nil && (old.Value() == nil || old.Value().Stored)):
 		sr.dir.MarkLost(old)
 		sr.remote.release(oid)
+	case old != nil && sr.remote.handOverToRepeat(t, old):
 	default:
 		if x.object = &x.own; old != nil {
 			sr.dir.Supersede(old) // old belongs to a failed task with the same id

@@ -36,9 +36,9 @@ func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 			if o.Value() == nil {
 				producer.state.Apply(ownertransfer.Stop)
 			}
-			if x := ts.remote.get(oid); x != nil && o.Value() == nil {
-				ts.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, m)
-			}
+		}
+		if x := ts.remote.get(oid); x != nil && o.Value() == nil && (isBorrowed(o) || x.awaited) {
+			ts.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, m)
 		}
 	}
 	return nil
