@@ -85,8 +85,7 @@ func (n *Node) linkEffect(l *link, e lifecycle.Effect) bool {
 	case lifecycle.Interrupt:
 		n.spillback.stop(l, taskBehind(e.Task), e.Force)
 	case lifecycle.Progress:
-		oid := taskBehind(e.Task).id().Object(0)
-		n.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: oid[:], Items: e.Count})
+		n.streams.forwardProgress(l, taskBehind(e.Task), e.Count)
 	case lifecycle.ActorStarted: // The peer records where the actor runs.
 		n.durable.persist(actorOf(e.Actor))
 	case lifecycle.RestartRemotely:

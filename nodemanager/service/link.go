@@ -180,6 +180,8 @@ type forwarding struct {
 	selectedFor *template // the template for which the peer was selected
 	hint        uint32    // how many tasks of that template the peer had room for at the time
 
+	latestStreams map[id.Task]uint64 // for the id of each unfinished stream, the sequence number under which it was last forwarded
+
 	sentBytes, sentCount, mayBytes, mayCount uint64 // totals of Submit frames that were sent, and that credit allows
 
 	offered map[*template]*offeredCapacity // the capacity that this node has reported to the peer
@@ -202,6 +204,7 @@ func (x *forwarding) init(l *link, hint uint32) {
 	x.Record, x.hint = l, hint
 	x.numbers, x.forwarded = make(map[*template]uint32), make(map[uint64]*forwardedTask)
 	x.capacity, x.offered = make(map[*template]*remoteCapacity), make(map[*template]*offeredCapacity)
+	x.latestStreams = make(map[id.Task]uint64)
 }
 
 // tasks returns the tasks that are assigned to the peer: first those that were sent, in order, and then the backlog.
@@ -251,12 +254,18 @@ func (x *forwarding) addForwarded(t *task, now int64) {
 	x.sequence++
 	t.beginRun(x.sequence)
 	x.forwarded[t.Run] = &forwardedTask{id: t.id(), task: t, left: int(t.tmpl.returns), sent: now, stream: t.Stream() != nil}
+	if t.Stream() != nil {
+		x.latestStreams[t.id()] = t.Run
+	}
 }
 
 // countResult counts a result of a forwarded task, and forgets the task after its last result.
 func (x *forwarding) countResult(sequence uint64, e *forwardedTask) {
 	if e.left--; e.left == 0 {
 		delete(x.forwarded, sequence)
+		if e.stream && x.latestStreams[e.id] == sequence {
+			delete(x.latestStreams, e.id)
+		}
 	}
 }
 
@@ -268,6 +277,7 @@ func (x *forwarding) dropForwarded(dir *ownership.Directory) {
 		}
 	}
 	clear(x.forwarded)
+	clear(x.latestStreams)
 }
 
 // assignNumber chooses the number under which the peer will know a template.

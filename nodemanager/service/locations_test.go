@@ -608,6 +608,29 @@ func TestLineageIsDroppedIfItsResultIsFreedAsItsNodeIsLost(t *testing.T) {
 	c.end()
 }
 
+func TestTheResultOfASupersededTaskLeavesItsSuccessorRemote(t *testing.T) {
+	t.Parallel()
+	c := openValueCluster(t, 2, 1<<20)
+	made := c.produce()
+	c.members[0].locked(func(n *Node) { // The superseded task has given the head a second hold.
+		o := n.dir.Lookup(made.object(0))
+		n.dir.Hold(o, taskOfObject(o).from.id)
+	})
+	c.head.locked(func(n *Node) {
+		o := n.dir.Lookup(made.object(0))
+		l := n.remote.upstreamOf(o)
+		n.remote.trackResult(l, &ownership.Object{ID: o.ID}, o.Value(), false)
+		if n.remote.upstreamOf(o) != l {
+			t.Error("the result has lost its upstream")
+		}
+	})
+	c.read(1, made).started().finish()
+	oid := made.object(0)
+	c.d.send(&mobulav1.Release{ObjectIds: oid[:]})
+	c.members[0].awaitObjects(0)
+	c.end()
+}
+
 func TestLineageIsDroppedIfItsResultIsFreedAsAnotherObjectTakesItsID(t *testing.T) {
 	t.Parallel()
 	c := openValueCluster(t, 1, 1<<20)

@@ -58,7 +58,7 @@ func (rs *reconstructor) decideRetention(t *task) {
 		Lineage:  reconstruction.Lineage{Spec: t.raw, Refs: t.refs, Args: t.Args, Attempt: t.Attempt(), Retries: t.MaxRetries()},
 	}
 	for o := range original.results {
-		run.RemoteResult = run.RemoteResult || rs.remote.get(o.ID) != nil && o.Value() != nil && o.Value().Stored
+		run.RemoteResult = run.RemoteResult || rs.remote.upstreamOf(o) != nil && o.Value() != nil && o.Value().Stored
 	}
 	if t.recovery() == nil && j.lineage.Retention(&run) != reconstruction.Retain {
 		return // most tasks need no state
@@ -86,7 +86,7 @@ func (rs *reconstructor) becameLocal(o *ownership.Object) {
 	}
 	remoteResult := false
 	for r := range t.results {
-		if remoteResult = r != o && rs.remote.get(r.ID) != nil; remoteResult {
+		if remoteResult = r != o && rs.remote.upstreamOf(r) != nil; remoteResult {
 			break
 		}
 	}
@@ -111,7 +111,7 @@ func (rs *reconstructor) releaseLineage(t *task, dropped reconstruction.Lineage)
 func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue) (due bool) {
 	t, decision := taskOfObject(o), reconstruction.Fail
 	if t != nil {
-		decision = t.ensureRecovery().Lost(t.loss(itemStateOf(o), e))
+		decision = t.ensureRecovery().Lost(rs.loss(t, itemStateOf(o), e))
 	}
 	if v := o.Value(); v != nil {
 		rs.dir.MarkLost(o)
@@ -155,7 +155,7 @@ func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 		}
 		rs.log.Info("reconstructing a task whose results were lost", "function", t.tmpl.name, "task", t.id())
 		rs.remote.stopAwaiting(t)
-		run, a := rs.tasks.newReconstruction(t), t.actor()
+		run, a := rs.tasks.newReconstruction(t), rs.calleeOf(t)
 		if a == nil {
 			rs.tasks.schedule(run)
 			continue
@@ -212,16 +212,16 @@ func (t *task) latest() *task {
 }
 
 // loss describes the loss of an item of an original task, or of a result if x is nil.
-func (t *task) loss(x *reconstruction.Item, cause *mobulav1.ErrorValue) reconstruction.Loss {
+func (rs *reconstructor) loss(t *task, x *reconstruction.Item, cause *mobulav1.ErrorValue) reconstruction.Loss {
 	return reconstruction.Loss{
-		Item: x, Cause: cause, MaxRetries: t.MaxRetries(), Stream: t.Stream() != nil, Runnable: t.canRunAgain(),
+		Item: x, Cause: cause, MaxRetries: t.MaxRetries(), Stream: t.Stream() != nil, Runnable: rs.canRunAgain(t),
 		Running: !t.latest().Done(), Retried: t.Attempt() > 1, Done: t.Done(), Stopped: t.Stopped() != nil,
 	}
 }
 
 // canRunAgain reports whether a task's job, template and actor allow a reconstruction.
-func (t *task) canRunAgain() bool {
-	a := t.actor()
+func (rs *reconstructor) canRunAgain(t *task) bool {
+	a := rs.calleeOf(t)
 	return !t.tmpl.job.Ended() && t.tmpl.refused == nil && (a == nil || a.callable() || a.reconstructible())
 }
 

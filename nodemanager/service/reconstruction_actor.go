@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"slices"
@@ -13,6 +14,16 @@ import (
 // An actor that stopped when its last handle was dropped may have left results on another node. If those results are lost and the actor
 // had a restart left, its constructor runs again for a replacement actor. The replacement has a new id, repeats the calls, and stops when
 // they have finished.
+
+// calleeOf returns the actor that a finished task has called, or nil. The record of a remote actor ends when its route is lost, but the
+// actor may have a later record on this node.
+func (rs *reconstructor) calleeOf(t *task) *actor {
+	a := t.actor()
+	if a != nil && a.Remote() && a.State() == lifecycle.Dead {
+		return cmp.Or(rs.actors.get(a.id), a)
+	}
+	return a
+}
 
 // repeatCalls submits the reconstructions of calls to their actor, or to a replacement actor.
 func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {

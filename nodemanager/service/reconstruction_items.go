@@ -101,7 +101,7 @@ func (rs *reconstructor) repeatForAwaitedItems(t *task) {
 	var due []*ownership.Object
 	for _, awaited := range t.recovery().AwaitedItems() {
 		x, ok := awaited.Record.(*item)
-		if ok && t.recovery().Lost(t.loss(awaited, awaited.Cause())) == reconstruction.Reconstruct {
+		if ok && t.recovery().Lost(rs.loss(t, awaited, awaited.Cause())) == reconstruction.Reconstruct {
 			due = append(due, x.object)
 		} else if ok {
 			rs.failItem(x)

@@ -363,11 +363,16 @@ func (ro *remoteObjects) trackResult(l *link, o *ownership.Object, v *ownership.
 			}
 		}
 	}
-	if handle && !o.Live() { // The handle was freed while the actor restarted, so no later event would release the hold.
-		ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
+	held, x := v.Stored || len(v.Refs) > 0 || handle, ro.byID[o.ID]
+	// A later task with the same id has finished first, and its result must keep the record.
+	superseded := !handle && x != nil && x.object != o && x.object == ro.dir.Lookup(o.ID)
+	if superseded || handle && !o.Live() { // If the handle was freed while the actor restarted, no later event would release the hold.
+		if held {
+			ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
+		}
 		return
 	}
-	if v.Stored || len(v.Refs) > 0 || handle {
+	if held {
 		ro.trackHeld(l, o)
 	}
 	if !v.Stored && !handle {

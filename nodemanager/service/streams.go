@@ -92,6 +92,9 @@ func (sr *streamRouter) onSent(t *task) {
 			state = endedReader(t.from)
 		}
 		sr.lifecycle.StreamSent(&t.Task, state)
+		if l := t.forwardedTo(); l != nil && t.Stream().Abandoned() { // The effect may come only after a task with the same id was sent.
+			sr.forwardProgress(l, t, t.Stream().ReadCount())
+		}
 		sr.loop.applyLifecycleEffects()
 	}
 }
@@ -104,7 +107,8 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 	if o != nil {
 		x, _ := o.Producer.(*item)
 		own := x != nil && x.task == t
-		if own && x.recovery.Awaited() {
+		if x != nil && x.recovery.Awaited() && (own || t.forwardedHere() && t.actor() != nil) { // Another node may repeat the same call.
+			sr.offerItem(t, o, wanted && !own)
 			return sr.reconstruction.replaceItem(s, x, encoded)
 		}
 		if v := o.Value(); own || v != nil && v.Stored && sr.remote.get(oid) == nil { // in the second case, the value from an earlier run is local
@@ -183,6 +187,14 @@ func (sr *streamRouter) onConsumed(s *session, m *mobulav1.Consumed) error {
 // reportProgress passes a read count to the worker of a stream. It sends no signal, which would interrupt native calls.
 func (sr *streamRouter) reportProgress(w *worker, handle, count uint64) {
 	sr.loop.send(w.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{Handle: handle, Items: count})
+}
+
+// forwardProgress passes a read count to the peer that has a stream. The frame names the stream by its id. It is therefore not sent if the
+// peer has got a later task with that id, because it could stop that task, whose reader would then miss items.
+func (sr *streamRouter) forwardProgress(l *link, t *task, count uint64) {
+	if oid := t.id().Object(0); l.latestStreams[t.id()] <= t.Run {
+		sr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: oid[:], Items: count})
+	}
 }
 
 // endedReader says how a session that is no longer open has ended. A link counts like a client, because no node takes over the streams of a

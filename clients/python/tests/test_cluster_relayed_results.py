@@ -39,51 +39,72 @@ class Echo:
     def stream(self, data):
         yield from self.pair(data)
 
+    def unfinished(self, data):
+        yield from self.pair(data)
+        eventually((self.folder / "continue").exists)
+        yield data
+
+    @mobula.method(num_returns=2)
+    def mixed(self, data):
+        return data[:1], data
+
     def ping(self):
         pass
 
 
+@mobula.remote(num_cpus=0, max_retries=0)
+def find_echo():
+    """Returns a handle whose calls pass through this task's node."""
+    return mobula.get_actor("echo")
+
+
 @mobula.remote(num_cpus=0, resources={"caller": 1}, max_concurrency=2)
 class Caller:
-    def submit(self, echo, method):
-        self.echo = echo
+    def submit(self, via, method):
+        echo = self.echo = mobula.get(find_echo.options(resources={via: 1}).remote())
+        self.rest = []
+        if method == "unfinished":
+            self.rest = echo.unfinished.remote(bytes(SIZE))
+            self.refs = [next(self.rest), next(self.rest)]
+            return
         results = [getattr(echo, method).remote(bytes([number]) * SIZE) for number in CALLS]
         self.refs = results if method == "single" else list(itertools.chain(*results))
         mobula.get(echo.ping.remote())
 
     def read(self):
         try:
-            return [data[0] for data in mobula.get(self.refs)]
+            return [data[0] for data in mobula.get(self.refs) + mobula.get(list(self.rest))]
         finally:
             self.refs.clear()
+
+    def take_refs(self):
+        refs, self.refs = self.refs, []
+        return refs
 
     def cancel(self):
         for ref in list(self.refs):
             mobula.cancel(ref)
 
 
-@mobula.remote(num_cpus=0, max_retries=0)
-def start_caller(echo, method):
-    """Returns a caller that has got the handle from this task's node."""
-    caller = Caller.remote()
-    mobula.get(caller.submit.remote(echo, method))
-    return caller
-
-
 class Scenario:
     def __init__(self, cluster, folder):
         self.cluster, self.folder = cluster, folder
 
-    def lose_results(self, method, *, via="head", next_host="other", retries=1):
-        """Returns when the actor's next incarnation waits in its constructor."""
+    def submit(self, method, *, via="head", next_host="other", retries=1):
         self.nodes = {
             name: self.cluster.add_node(num_cpus=1, resources={name: 1, "host": int(name in ("old", next_host))})
             for name in dict.fromkeys(["head", "old", "caller", via, next_host])
         }
         mobula.init(self.nodes["head"].directory)
         on_old = NodeAffinitySchedulingStrategy(self.nodes["old"].node_id, soft=True)
-        self.echo = Echo.options(scheduling_strategy=on_old, max_task_retries=retries).remote(self.folder)
-        self.caller = get(start_caller.options(resources={via: 1}).remote(self.echo, method))
+        self.echo = Echo.options(name="echo", scheduling_strategy=on_old, max_task_retries=retries).remote(self.folder)
+        get(self.echo.ping.remote())
+        self.caller = Caller.remote()
+        get(self.caller.submit.remote(via, method))
+
+    def lose_results(self, method, **options):
+        """Returns when the actor's next incarnation waits in its constructor."""
+        self.submit(method, **options)
         self.kill("old")
         eventually((self.folder / "restarted").exists)
 
@@ -179,4 +200,26 @@ def test_the_results_fail_if_the_actor_is_killed_before_it_repeats_the_calls(sce
     with pytest.raises((ObjectLostError, RayActorError)):
         get(outcome)
     mobula.kill(scenario.caller)
+    await_release()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("method", "next_host", "expected"),
+    [("single", "other", CALLS), ("single", "caller", CALLS), ("stream", "caller", sorted(CALLS * 2)), ("unfinished", "other", [0, 0, 0])],
+)
+def test_the_caller_repeats_the_calls_if_the_intermediate_node_is_lost_too(scenario, method, next_host, expected):
+    scenario.lose_results(method, via="middle", next_host=next_host, retries=-1)
+    outcome = scenario.begin_reading()
+    scenario.kill("middle")
+    mobula.wait([outcome], timeout=1)  # The caller's node submits the calls again meanwhile.
+    scenario.finish_restart()
+    assert get(outcome) == expected
+    await_release()
+
+
+@pytest.mark.slow
+def test_the_arguments_are_freed_if_the_intermediate_node_reads_a_small_and_a_large_result(scenario):
+    scenario.submit("mixed")
+    assert list(map(len, get(get(scenario.caller.take_refs.remote())))) == [1, SIZE] * len(CALLS)
     await_release()
