@@ -116,8 +116,10 @@ class Scenario:
         assert not mobula.wait([outcome], timeout=1)[0]
         return outcome
 
-    def finish_restart(self):
+    def finish_restart(self, repeated=CALLS):
+        """Returns when the head has the results of the repeated calls."""
         (self.folder / "continue").touch()
+        eventually(lambda: len(self.runs()) >= 2 * len(repeated), "the calls are repeated")  # The ping could overtake them.
         get(self.echo.ping.options(max_task_retries=1).remote())
 
     def runs(self):
@@ -174,7 +176,7 @@ def test_the_caller_gets_the_exception_of_the_repeated_call(scenario, tmp_path):
 @pytest.mark.parametrize(("retries", "error"), [(0, ObjectLostError), (1, ObjectReconstructionFailedMaxAttemptsExceededError)])
 def test_the_nodes_share_the_limit_of_retries(scenario, retries, error):
     scenario.lose_results("single", retries=retries)
-    scenario.finish_restart()
+    scenario.finish_restart(repeated=CALLS * retries)
     scenario.cluster.add_node(num_cpus=1, resources={"host": 1})
     scenario.kill("other")
     with pytest.raises(error):
@@ -213,7 +215,7 @@ def test_the_caller_repeats_the_calls_if_the_intermediate_node_is_lost_too(scena
     outcome = scenario.begin_reading()
     scenario.kill("middle")
     mobula.wait([outcome], timeout=1)  # The caller's node submits the calls again meanwhile.
-    scenario.finish_restart()
+    scenario.finish_restart(repeated=[])
     assert get(outcome) == expected
     await_release()
 
