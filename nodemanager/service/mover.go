@@ -169,13 +169,15 @@ func (mv *driverMover) onAdopt(s *session, question []byte, r *mobulav1.Reply) {
 	oid, lend := id.Object(question), question[len(question)-1] == askToLend
 	o, a := mv.dir.Lookup(oid), mv.actors.get(oid.Task())
 	unrecorded := a != nil && a.detached() && a.handle.Value() == nil // It may also still become an alias.
+	// The driver may not hold the object yet, because its Hold comes over another connection than this question.
+	usable := o != nil && (o.HeldBy(driver.id) > 0 || o.SharedAcrossJobs || jobOf(o) == driver.job)
 	switch {
 	case !driver.reconnection.move.left, lend && unrecorded, !lend && mv.hasEarlierCalls(driver, a):
 		r.Error = &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: "earlier work of the driver comes first",
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}
-	case lend && o != nil && o.HeldBy(driver.id) > 0 && !mv.isDetached(o):
+	case lend && usable && !mv.isDetached(o):
 		mv.dir.Hold(o, s.id)
 		o.SharedAcrossJobs, r.ObjectIds = true, oid[:]
 		if a != nil {
