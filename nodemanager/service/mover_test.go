@@ -12,7 +12,7 @@ import (
 func TestAnObjectIsLentBeforeTheHoldOfAMovingDriverArrives(t *testing.T) {
 	t.Parallel()
 	w := open(t)
-	d, stranger := w.driver(), w.driver()
+	d, stranger := w.driver(func(h *mobulav1.Hello) { h.Reconnects = true }), w.driver()
 	inner, foreign := d.put(emptyValue().Encoded), stranger.put(emptyValue().Encoded)
 	outer := d.put(appendTo(emptyValue().Encoded, &mobulav1.Value{Refs: inner[:]}))
 	d.release(inner)
@@ -21,7 +21,7 @@ func TestAnObjectIsLentBeforeTheHoldOfAMovingDriverArrives(t *testing.T) {
 	w.awaitObjects(3)
 	w.locked(func(n *Node) {
 		j := jobOf(n.dir.Lookup(outer))
-		j.driver.reconnection = &reconnection{move: driverMove{told: mobulav1.Notice_DRAIN_MOVE, left: true}}
+		j.driver.reconnection.move = driverMove{told: mobulav1.Notice_DRAIN_MOVE, left: true}
 		newNode := n.loop.internalSession(j)
 		defer n.dir.SessionGone(newNode.id)
 		for oid, want := range map[id.Object]bool{inner: true, foreign: false} {
