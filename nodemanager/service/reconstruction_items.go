@@ -43,7 +43,7 @@ func (rs *reconstructor) awaitItemsAt(l *link, t *task) {
 		if oid.Task() != t.id() {
 			continue
 		}
-		if x := rs.remote.get(oid); x.object.Live() && itemStateOf(x.object) != nil && x.storesBytes() {
+		if x := rs.remote.get(oid); x.object.Live() && itemStateOf(x.object) != nil && x.storedOrAwaited() {
 			rs.remote.reconstructOrFail(x, pullFailedError(oid, l, transfer.ErrGone))
 		}
 	}

@@ -91,7 +91,7 @@ func (ro *remoteObjects) stopAwaiting(t *task) {
 func (ro *remoteObjects) handOverToRepeat(t *task, o *ownership.Object) bool {
 	earlier, x := taskOfObject(o), ro.byID[o.ID]
 	switch {
-	case earlier == nil, x == nil, x.object != o, !x.storesBytes():
+	case earlier == nil, x == nil, x.object != o, !x.storedOrAwaited():
 		return false
 	case x.awaited:
 	case t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, !t.forwardedHere(), earlier.from == t.from, !earlier.latest().Done():
@@ -104,7 +104,7 @@ func (ro *remoteObjects) handOverToRepeat(t *task, o *ownership.Object) bool {
 	return true
 }
 
-// storesBytes reports whether the object has a stored value, or waits for the replacement of one.
-func (x *remoteObject) storesBytes() bool {
+// storedOrAwaited reports whether the object has a stored value, or waits for the replacement of one.
+func (x *remoteObject) storedOrAwaited() bool {
 	return x.awaited || x.object.Value() != nil && x.object.Value().Stored
 }
