@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -152,7 +153,7 @@ func TestJoiningIsRefusedWithASentence(t *testing.T) {
 	} {
 		start := time.Now()
 		got := execute(t, "join", r.address, "--token", r.token, "--dir", r.dir, "--cpus", "1", "--gpus", "0")
-		if took := time.Since(start); got.code != exitFailed || !strings.Contains(got.stderr, r.want) || !testing.Short() && took > 10*time.Second {
+		if took := time.Since(start); got.code != exitFailed || !strings.Contains(got.stderr, r.want) || long.Enabled() && took > 10*time.Second {
 			t.Errorf("%s: exit status %d after %v, %q; want %q", r.what, got.code, took, got.stderr, r.want)
 		}
 	}
@@ -240,9 +241,7 @@ func workersAt(t *testing.T, dir string) (pids []int) {
 
 func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a lease takes five seconds")
-	}
+	long.Test(t, "a lease takes five seconds")
 	a, killed, stopped, alone := newDir(t), newDir(t), newDir(t), newDir(t)
 	join := found(t, a)
 	member(t, join, killed)
@@ -295,9 +294,7 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 
 func TestMemberEndsWhenItsHeadIsGoneForALease(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a lease takes five seconds")
-	}
+	long.Test(t, "a lease takes five seconds")
 	a, b := newDir(t), newDir(t)
 	join := found(t, a, "--listen", "127.0.0.1:21000-21999") // a port that no other test takes meanwhile
 	member(t, join, b, "--rejoin-timeout=0")
@@ -383,14 +380,14 @@ func TestNodesInNetworksOfTheirOwn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*waitLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "-rnm", "bash", "-euo", "pipefail", "-c", apart)
-	cmd.Env = append(os.Environ(), "MOBULA="+path, "A="+a, "B="+b, "PULL="+map[bool]string{false: "yes"}[testing.Short()])
+	cmd.Env = append(os.Environ(), "MOBULA="+path, "A="+a, "B="+b, "PULL="+long.Size("", "yes"))
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil || !strings.Contains(string(out), "10.77.0.1:6380") || !strings.Contains(string(out), "10.77.0.2:6380") {
 		t.Errorf("%v\n%s%s", err, out, stderr.String())
 	}
-	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil || !testing.Short() && !strings.Contains(string(log), "the head at 10.77.0.1:6380 has not answered for 5") {
+	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil || long.Enabled() && !strings.Contains(string(log), "the head at 10.77.0.1:6380 has not answered for 5") {
 		t.Errorf("log of the member: %s, %v", log, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/stub"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -60,9 +61,7 @@ func driveManyTasks() error {
 
 func TestSummaryCountsAMillionTasksExactly(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it takes more than ten seconds")
-	}
+	long.Test(t, "it takes more than ten seconds")
 	const tasks = 1_000_000
 	dir := newDir(t)
 	up(t, dir)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/tools/txtar"
 
 	"github.com/mobula-dev/mobula/codegen/model"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // golden extracts the golden archives into a module and returns its directory.
@@ -82,9 +83,7 @@ func models(t *testing.T, dir string, reduced bool) map[string]*model.Package {
 // TestReductionChangesNothing checks that all golden packages have the same models with and without the reduction.
 func TestReductionChangesNothing(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("checks hundreds of packages, whole and from source")
-	}
+	long.Test(t, "checks hundreds of packages, whole and from source")
 	dir := golden(t)
 	if d := cmp.Diff(models(t, dir, false), models(t, dir, true), cmpopts.IgnoreUnexported(model.Options{})); d != "" {
 		t.Errorf("models differ (-whole +reduced):\n%s", d)

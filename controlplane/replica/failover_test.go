@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // heartbeat sends heartbeats for node 1 as a node does: every second, and to the next server if one does not answer. The node must never be
@@ -43,10 +44,7 @@ func (r *rig) heartbeat(ctx context.Context) {
 // They depend on Raft's random timeouts, so they are judged only over many rounds.
 func TestFailoverIsAPause(t *testing.T) {
 	t.Parallel()
-	rounds := 200
-	if testing.Short() {
-		rounds = 3
-	}
+	rounds := long.Size(3, 200)
 	for name, inject := range map[string]func(*rig, *machine){
 		"killed":           func(r *rig, m *machine) { r.kill(m) },
 		"paused":           func(_ *rig, m *machine) { m.process().paused.Store(true) },
@@ -88,7 +86,7 @@ func TestFailoverIsAPause(t *testing.T) {
 				slices.Sort(pauses)
 				p99 := pauses[(rounds-1)*99/100]
 				t.Logf("%d rounds: median %v, p99 %v, longest %v", rounds, pauses[rounds/2], p99, pauses[rounds-1])
-				if !testing.Short() && p99 >= 3*time.Second {
+				if long.Enabled() && p99 >= 3*time.Second {
 					t.Error("p99 is not below 3 s")
 				}
 			})

@@ -8,7 +8,7 @@ import (
 
 func TestBothSearchesFindAGoodRate(t *testing.T) {
 	t.Parallel()
-	ctx, stop, err := mobula.Init(t.Context())
+	ctx, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,7 +56,7 @@ func lockSession(t *testing.T) {
 func open(t *testing.T) context.Context {
 	t.Helper()
 	lockSession(t)
-	ctx, stop, err := mobula.Init(t.Context())
+	ctx, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"))
 	if err != nil {
 		t.Fatal(err)
 	}

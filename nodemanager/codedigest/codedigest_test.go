@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 func write(t *testing.T, dir, name, text string) string {
@@ -40,22 +42,20 @@ func build(t *testing.T, dir, module, body string) string {
 
 func TestAProgramDiffersByItsCodeAndNotByItsFolder(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it builds eight programs")
-	}
+	long.Test(t, "it builds eight programs")
 	const same = `println("v1", 1)`
-	root, long := t.TempDir(), strings.Repeat(strings.Repeat("x", 200)+"/", 18)
+	root, deep := t.TempDir(), strings.Repeat(strings.Repeat("x", 200)+"/", 18)
 	first := build(t, root+"/a", "app", same)
 	for _, c := range []struct {
 		dir, module, body string
 		differs           bool
 	}{
 		{"b", "app", same, false},
-		{long[:400], "app", same, false},
-		{long, "app", same, false},
+		{deep[:400], "app", same, false},
+		{deep, "app", same, false},
 		{"c", "app", `println("v2", 1)`, true},
 		{"d", "app", `println("v1", 2)`, true},
-		{long, "app", same + "; println(1.5)", true},
+		{deep, "app", same + "; println(1.5)", true},
 		{"e", "other", `println("v2", 2)`, false},
 	} {
 		if got := build(t, root+"/"+c.dir, c.module, c.body); got == "" || Differ(first, got) != c.differs {

@@ -8,6 +8,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // This is a model checker for transfers that overlap. The new owner borrows the results of tasks from two nodes, and loses both. The checker
@@ -272,10 +273,7 @@ func check(f flaw, objects []borrowed, count int) (states int, story []string) {
 
 func TestOverlappingTransfersFailNoObjectTooEarly(t *testing.T) {
 	t.Parallel()
-	objects := 3
-	if testing.Short() {
-		objects = 2
-	}
+	objects := long.Size(2, 3)
 	states, story := check(sound, nil, objects)
 	t.Logf("%d states", states)
 	if story != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -171,9 +172,7 @@ func TestAnActorThatIsBehindGetsItsCallsWithoutTheirInlineValues(t *testing.T) {
 }
 
 func TestADriverThatDoesNotReadIsToldWhyItsSessionCloses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a backlog of 256 MiB")
-	}
+	long.Test(t, "it fills a backlog of 256 MiB")
 	t.Parallel()
 	w := open(t)
 	d := w.driver(localDriver)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // act is something that can happen to a model.
@@ -434,7 +436,7 @@ func explore(b bounds, f flaw) (states int, story []string) {
 func TestNodesHoldWhatIsUsed(t *testing.T) {
 	t.Parallel()
 	all := []bounds{{nodes: 2, objects: 2, tasks: 2, cuts: 1, holds: 1}}
-	if !testing.Short() {
+	if long.Enabled() {
 		all = []bounds{{nodes: 3, objects: 2, tasks: 2, cuts: 1, holds: 1}, {nodes: 2, objects: 3, tasks: 2, holds: 1}}
 	}
 	for _, b := range all {
@@ -451,7 +453,7 @@ func TestTheCheckerFindsFlaws(t *testing.T) {
 	for f := sound + 1; f < flaws; f++ {
 		b := bounds{nodes: 2, objects: 2, tasks: 2, holds: 1}
 		if f >= keepsLent {
-			if b.objects++; testing.Short() {
+			if b.objects++; !long.Enabled() {
 				break
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -293,10 +294,7 @@ func (p *stage) next(a act) (model, bool) {
 
 func TestNodesDoWhatTheModelDoes(t *testing.T) {
 	t.Parallel()
-	plays := 500
-	if testing.Short() {
-		plays = 50
-	}
+	plays := long.Size(50, 500)
 	for seed := range plays {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

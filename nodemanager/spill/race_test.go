@@ -8,16 +8,14 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // The node punches holes into a file on another goroutine, while the store may close that file. The next file gets the same descriptor
 // number, and must stay intact.
 func TestPunchOfAClosedFileLeavesOthersAlone(t *testing.T) {
 	t.Parallel()
-	rounds := 5000
-	if testing.Short() {
-		rounds = 400
-	}
+	rounds := long.Size(400, 5000)
 	dir, block := At(t.TempDir()), segment.Block{Size: 4096}
 	source, parts := bytes.NewReader(bytes.Repeat([]byte{7}, 4096)), []Part{{From: block, To: block}}
 	var all sync.WaitGroup

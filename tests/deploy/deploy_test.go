@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 	}
 	code := 1
 	if err = errors.Join(err, fixture.ShortenLeaseOfLongTests()); err == nil {
-		code = m.Run()
+		code = fixture.Isolated(m.Run)
 	}
 	if err := errors.Join(err, os.RemoveAll(scratch)); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -14,6 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
+
 // root is the root of the repository.
 const root = "../.."
 

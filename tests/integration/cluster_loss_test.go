@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -83,9 +84,7 @@ func TestValuesOfAKilledNodeAreReconstructedOrLost(t *testing.T) {
 
 func TestPausedNodeIsDeclaredDeadAndStopsWhenItResumes(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a lease takes five seconds")
-	}
+	long.Test(t, "a lease takes five seconds")
 	harness.Alone(t, func() {
 		a := first(t, agent.Config{})
 		b := member(t, a, shared())
@@ -161,9 +160,7 @@ func TestProgramEndsWhileItsValuesTravel(t *testing.T) {
 
 func TestMemberEndsWithItsHead(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a lease takes five seconds")
-	}
+	long.Test(t, "a lease takes five seconds")
 	harness.Alone(t, func() {
 		a := first(t, agent.Config{})
 		b := member(t, a, with("b"))

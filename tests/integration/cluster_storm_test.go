@@ -18,6 +18,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -26,7 +27,7 @@ import (
 func TestNodesAreKilledAndStoppedUnderLoad(t *testing.T) {
 	t.Parallel()
 	seeds, most := 20, (rounds+1)*roundMost
-	if testing.Short() {
+	if !long.Enabled() {
 		seeds = 1
 	}
 	for seed := range seeds {
@@ -146,7 +147,7 @@ func (s *storm) live() []*storming {
 
 func (s *storm) run() {
 	faults := []func(){s.kill, func() { s.kill(); s.kill() }, s.nap, s.stop, s.goOn}
-	if testing.Short() {
+	if !long.Enabled() {
 		faults = []func(){s.kill, s.stop, s.goOn}
 	}
 	s.random.Shuffle(len(faults)-1, func(i, j int) { faults[i], faults[j] = faults[j], faults[i] }) // goOn is the last one

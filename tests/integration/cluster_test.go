@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -90,10 +91,7 @@ func TestValuesMoveBetweenSameHostPeers(t *testing.T) {
 func TestLargeValueOfAnotherNodeArrivesWhole(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		size := 1 << 30
-		if testing.Short() {
-			size = 80 * mib // That is still more than one segment, and more than the longest range of a transfer.
-		}
+		size := long.Size(80*mib, 1<<30) // The quick size is more than one segment, and more than the longest range of a transfer.
 		room := uint64(size) + storeBytes
 		a := first(t, agent.Config{StoreBytes: room})
 		member(t, a, agent.Config{StoreBytes: room, Resources: map[string]float64{"b": 1}})

@@ -9,6 +9,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/user"
 	"github.com/mobula-dev/mobula/tests/integration/work"
@@ -22,9 +23,7 @@ const namedWithin = 10 * time.Second
 
 func TestDeadlocksAreReportedToTheDriver(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a get is looked at when it has lasted for some seconds")
-	}
+	long.Test(t, "a get is looked at when it has lasted for some seconds")
 	friends := func(ctx context.Context, n int) []user.FriendHandle {
 		all := make([]user.FriendHandle, n)
 		for i := range all {
@@ -64,9 +63,7 @@ func TestDeadlocksAreReportedToTheDriver(t *testing.T) {
 
 func TestALongWaitIsNotADeadlock(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a get is looked at when it has lasted for some seconds")
-	}
+	long.Test(t, "a get is looked at when it has lasted for some seconds")
 	harness.Alone(t, func() {
 		var out safeBuilder
 		ctx := harness.Open(t, mobula.WithOutput(&out))

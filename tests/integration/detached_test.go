@@ -9,6 +9,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -81,9 +82,7 @@ func TestLargeValuesAndRefsCrossBetweenPrograms(t *testing.T) {
 }
 
 func TestADetachedActorOutlivesOneNodeAfterTheOther(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits twice for the cluster to give a node up")
-	}
+	long.Test(t, "waits twice for the cluster to give a node up")
 	t.Parallel()
 	harness.Alone(t, func() {
 		a := first(t, agent.Config{})

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -90,9 +91,7 @@ func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 
 func TestClientThatSaysNothingIsDisconnected(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("a client has a minute to send Hello")
-	}
+	long.Test(t, "a client has a minute to send Hello")
 	harness.Alone(t, func() {
 		r := harness.Connect(t, harness.StartNode(t, agent.Config{}))
 		if err := r.NetConn().SetReadDeadline(time.Now().Add(time.Minute + harness.WaitLimit)); err != nil {
@@ -356,9 +355,7 @@ func TestClientThatNeverReadsIsBoundedByItsCredit(t *testing.T) {
 
 func TestClientThatClaimsToReadAndDoesNotIsCut(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it fills a node's memory with hundreds of megabytes")
-	}
+	long.Test(t, "it fills a node's memory with hundreds of megabytes")
 	harness.Alone(t, func() {
 		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))

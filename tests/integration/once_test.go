@@ -14,6 +14,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -24,10 +25,7 @@ func TestIsolatedTasksWithoutRetriesFailOnlyByTheirOwnFault(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		ctx := harness.Open(t)
-		seeds := uint64(10)
-		if testing.Short() {
-			seeds = 1
-		}
+		seeds := long.Size(1, uint64(10))
 		for seed := range seeds {
 			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkRandomNotes(ctx, t, rand.New(rand.NewPCG(seed, 0))) })
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -26,8 +27,8 @@ func TestWorkerThatDoesNotStartSaysWhy(t *testing.T) {
 	for how, want := range map[string]string{work.StartExits: "code 5", work.StartPanics: "while the worker starts", work.StartBlocks: "has not taken over"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			if how == work.StartBlocks && testing.Short() {
-				t.Skip("each of three attempts has a minute to take over")
+			if how == work.StartBlocks {
+				long.Test(t, "each of three attempts has a minute to take over")
 			}
 			harness.Alone(t, func() {
 				ctx := harness.Open(t, mobula.WithWorkerEnv(work.EnvStart, how))

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/user"
 	"github.com/mobula-dev/mobula/tests/integration/work"
@@ -102,10 +103,7 @@ func TestARefOfAnotherSessionIsRefusedAtAnyDepth(t *testing.T) {
 func TestSessionsOneAfterAnother(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		rounds := 100
-		if testing.Short() {
-			rounds = 10
-		}
+		rounds := long.Size(10, 100)
 		for i := range rounds {
 			ctx, stop := harness.OpenUntil(t)
 			if got := harness.Get(t, work.AddRemote(ctx, i, 1)); got != i+1 {

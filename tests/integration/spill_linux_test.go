@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -41,7 +42,7 @@ func TestWhatDoesNotFitTheStoreGoesToDiskAndComesBack(t *testing.T) {
 	harness.Alone(t, func() {
 		const store, size = 32 * mib, 4 * mib
 		n := 10 * store / size
-		if testing.Short() {
+		if !long.Enabled() {
 			n = 3 * store / size
 		}
 		dir := t.TempDir()

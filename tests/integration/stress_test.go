@@ -10,16 +10,12 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// tasks is how many tasks the stress test has: a hundred thousand, or fewer where time is short.
-func tasks() int {
-	if testing.Short() {
-		return 20_000
-	}
-	return 100_000
-}
+// tasks is how many tasks the stress test has: a hundred thousand, or fewer in the quick tests.
+func tasks() int { return long.Size(20_000, 100_000) }
 
 func TestEveryRefResolvesWhileWorkersAreKilled(t *testing.T) {
 	t.Parallel()

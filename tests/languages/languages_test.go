@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	if built, err = os.MkdirTemp("", "languages"); err != nil {
 		panic(err)
 	}
-	code := m.Run()
+	code := fixture.Isolated(m.Run)
 	if err := os.RemoveAll(built); err != nil {
 		panic(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -44,7 +45,7 @@ const (
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	os.Exit(m.Run())
+	os.Exit(fixture.Isolated(m.Run))
 }
 
 func check(t *testing.T, err error) {

@@ -16,8 +16,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 // app copies the newcomer's module.
 func app(t *testing.T) *module.Module {

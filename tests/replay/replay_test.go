@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 var delve = flag.String("delve", "", "the dlv program; make debugger-test sets it")
@@ -30,7 +31,7 @@ const (
 
 func TestMain(m *testing.M) {
 	fixed = true
-	m.Run()
+	os.Exit(fixture.Isolated(m.Run))
 }
 
 func start(t *testing.T, options ...mobula.InitOption) (context.Context, func()) {

@@ -22,11 +22,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/harness/gate"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-var rounds = flag.Int("rounds", 50, "how often each fault is injected into the leader, without -short")
+var rounds = flag.Int("rounds", 50, "how often each fault is injected into the leader in the long tests")
 
 // program is a driver with work that no trouble of the servers may touch: a task that runs and an actor, both at another member, and an object.
 type program struct {
@@ -136,7 +137,7 @@ func TestClusterOutlivesItsFirstHead(t *testing.T) {
 
 func TestFiveServersOutliveTwo(t *testing.T) {
 	t.Parallel()
-	long(t, "starts seven nodes")
+	long.Test(t, "starts seven nodes")
 	all := startServers(t, 5, "--shards=4")
 	p := startProgram(t, all[0])
 	leader := slices.Index(all, healthy(all...))
@@ -175,7 +176,7 @@ func TestWithoutAMajorityCallsSaySoAndWorkGoesOn(t *testing.T) {
 
 func TestMemberEndsWhenTheServersStayAway(t *testing.T) {
 	t.Parallel()
-	long(t, "a lease takes five seconds")
+	long.Test(t, "a lease takes five seconds")
 	all := startServers(t, 3)
 	member := all[0].joiner("--outage-timeout=3s", "--rejoin-timeout=0").start()
 	ctx := member.open()
@@ -188,7 +189,7 @@ func TestMemberEndsWhenTheServersStayAway(t *testing.T) {
 
 func TestServerThatIsCutOffEndsItsWorkAndVotesOn(t *testing.T) {
 	t.Parallel()
-	long(t, "a lease takes five seconds")
+	long.Test(t, "a lease takes five seconds")
 	all := startServers(t, 3, "--cpus=1")
 	g := gate.New(t)
 	work.StopRemote(all[0].open(), g.Address(), "task")
@@ -270,7 +271,7 @@ func TestFailoverIsAPause(t *testing.T) {
 			p := startProgram(t, all[0])
 			stop := count(p.ctx, t)
 			var pauses []time.Duration
-			for len(pauses) == 0 || len(pauses) < *rounds && !testing.Short() {
+			for len(pauses) == 0 || len(pauses) < *rounds && long.Enabled() {
 				leader := victims[healthy(all...)]
 				injected := time.Now()
 				fault.inject(leader)
@@ -289,7 +290,7 @@ func TestFailoverIsAPause(t *testing.T) {
 			slices.Sort(pauses)
 			p99 := pauses[(len(pauses)*99+99)/100-1]
 			t.Logf("%d rounds, %d writes beside them; from the fault to the next write: median %v, p99 %v", len(pauses), writes, pauses[len(pauses)/2], p99)
-			if !testing.Short() && p99 >= 3*time.Second {
+			if long.Enabled() && p99 >= 3*time.Second {
 				t.Errorf("p99 is not below three seconds: %v", pauses)
 			}
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -104,7 +105,7 @@ func (n *node) versions() (all []string) {
 
 func TestClusterIsUpgradedNodeByNode(t *testing.T) {
 	t.Parallel()
-	long(t, "builds another version")
+	long.Test(t, "builds another version")
 	next := filepath.Join(t.TempDir(), "mobula")
 	check(t, fixture.Build("../..", next, "v0.0.1-next"))
 	all := startServers(t, 3, "--shards=2")
@@ -154,7 +155,7 @@ func olderBinary(t *testing.T) string {
 
 func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
 	t.Parallel()
-	long(t, "builds another version")
+	long.Test(t, "builds another version")
 	first := newNode(t, "up")
 	first.Binary = olderBinary(t)
 	old := first.start().joiner("--cpus=1", "--resource=old=1")

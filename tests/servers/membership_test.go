@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -151,7 +152,7 @@ func TestTokensExpireAndAreRevokedAtAllServers(t *testing.T) {
 
 func TestCertificatesRotateUnderARunningProgram(t *testing.T) {
 	t.Parallel()
-	long(t, "outlives certificates")
+	long.Test(t, "outlives certificates")
 	const lifetime = "--certificate-lifetime=10s"
 	first := newNode(t, "up", lifetime).start()
 	second := first.joiner("--control", lifetime).start()

@@ -19,6 +19,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/serve"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/otlp"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 	"github.com/mobula-dev/mobula/tests/integration/work"
@@ -174,7 +175,7 @@ func drainUnderLoad(ctx context.Context, head, drained *node) {
 
 // This test is not parallel, because it sets variables and measures the whole process.
 func TestARemoteServiceKeepsNothingOfItsLostSessions(t *testing.T) {
-	long(t, "it restarts nodes ten times")
+	long.Test(t, "it restarts nodes ten times")
 	t.Setenv("MOBULA_BINARY", binary)
 	t.Setenv("NO_PROXY", "*")
 	t.Setenv("RAY_AUTH_TOKEN", "a-token-that-all-nodes-of-this-test-accept")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -31,12 +32,12 @@ func TestMain(m *testing.M) {
 	if err == nil {
 		binary, _, err = fixture.Binary(scratch)
 	}
-	if err == nil { // The nodes register here, where the programs of other tests and of the user do not find them.
-		err = errors.Join(os.Setenv("XDG_STATE_HOME", scratch), fixture.ShortenLeaseOfLongTests())
+	if err == nil {
+		err = fixture.ShortenLeaseOfLongTests()
 	}
 	code := 0
 	if err == nil {
-		code = m.Run()
+		code = fixture.Isolated(m.Run)
 	}
 	if err = errors.Join(err, os.RemoveAll(scratch)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -52,20 +53,13 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func long(t *testing.T, why string) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip(why)
-	}
-}
-
 // modestLease is the lease of a test that waits until a lease is over. It still outlasts a stall of ten seconds.
 const modestLease = 11 * time.Second
 
 // modest has the tests that called withModestLease as its keys.
 var modest sync.Map
 
-// withModestLease gives a test's nodes modestLease under -short. The long tests have fixture.ShortLease.
+// withModestLease gives a test's nodes modestLease in the quick tests. The long tests have fixture.ShortLease.
 func withModestLease(t *testing.T) {
 	t.Helper()
 	modest.Store(t, true)
@@ -110,7 +104,7 @@ type node struct {
 func newNode(t *testing.T, command ...string) *node {
 	t.Helper()
 	n := &node{Node: fixture.NewNode(t, binary, command...), t: t}
-	if _, ok := modest.Load(t); ok && testing.Short() {
+	if _, ok := modest.Load(t); ok && !long.Enabled() {
 		n.Env = []string{fixture.LeaseVariable + "=" + modestLease.String()}
 	}
 	return n

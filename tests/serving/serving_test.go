@@ -3,6 +3,7 @@ package serving
 import (
 	"context"
 	"errors"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,9 +11,12 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/serve"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 func times(factor int) func(context.Context) ModelHandle {
 	return func(ctx context.Context) ModelHandle {

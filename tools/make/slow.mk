@@ -19,20 +19,20 @@ LONG_integration := -E '/mobula/tests/integration'
 LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'
 LONG_other := -vE '/mobula/(tests/integration|tests/servers|controlplane|cmd)'
 
-go-long-%: $(GO_TEST_NEEDS) ## Run Go tests without -short, under the race detector. % is integration, servers or other.
-	@$(GO_TEST) -race $$($(PACKAGES) | grep $(or $(LONG_$*),$(error there is no target $@)))
+go-long-%: $(GO_TEST_NEEDS) ## Run the quick and the long Go tests under the race detector. % is integration, servers or other.
+	@$(GO_LONG_TEST) -race $$($(PACKAGES) | grep $(or $(LONG_$*),$(error there is no target $@)))
 
 .PHONY: many-jobs
 many-jobs: $(GO_TEST_NEEDS) ## Run 5,000 jobs on two nodes, and measure what they leave behind.
-	@$(GO_TEST) ./tests/manyjobs -jobs 5000
+	@$(GO_LONG_TEST) ./tests/manyjobs -jobs 5000
 
 .PHONY: simulation
 simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, from SEED on.
-	@$(GO_TEST) -timeout 0 -run TestSimulation ./controlplane/replica -seed $(SEED) -seeds $(SEEDS)
+	@$(GO_LONG_TEST) -timeout 0 -run TestSimulation ./controlplane/replica -seed $(SEED) -seeds $(SEEDS)
 
 .PHONY: random-types
 random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on.
-	@$(GO_TEST) -timeout 0 -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
+	@$(GO_LONG_TEST) -timeout 0 -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 
 fuzz-%: ## Run a third of the fuzz targets for FUZZ_TIME each. % is 1, 2 or 3.
 	@$(ALONE) $(FAST_LINK) tools/fuzz.sh $(FUZZ_TIME) $* 3
@@ -64,12 +64,12 @@ upgrade-test: python ## Run random programs on nodes of two versions, and during
 
 .PHONY: debugger-test
 debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task, and run the long tests of breakpoints. It needs micromamba.
-	@$(GO_TEST) -run TestDelve ./tests/replay -delve "$(CURDIR)/.bin/dlv"
+	@$(GO_LONG_TEST) -run TestDelve ./tests/replay -delve "$(CURDIR)/.bin/dlv"
 	@$(call pytest-in,.venv) -m slow tests/test_breakpoints.py
 
 .PHONY: collector-test
 collector-test: $(GO_TEST_NEEDS) .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector.
-	@$(GO_TEST) -run TestATraceGoesOn ./tests/languages -collector "$(CURDIR)/.bin/collector"
+	@$(GO_LONG_TEST) -run TestATraceGoesOn ./tests/languages -collector "$(CURDIR)/.bin/collector"
 
 .PHONY: remote-test
 remote-test: remote-test-python-plain remote-test-python-cut remote-test-go remote-test-typescript ## Run the tests of all three languages with remote drivers.
@@ -89,7 +89,7 @@ remote-test-go: $(GO_TEST_NEEDS) ## Run the Go tests in both ways. tests/integra
 	@for network in plain cut; do \
 	  echo "==> go test: through the gateway, $$network"; \
 	  skip=$$(awk '/^Test/ { print $$1 }' tests/integration/testdata/not-remote.txt | paste -sd'|'); \
-	  $(WITH_BINARY) MOBULA_TEST_REMOTE=$$network $(GO_TEST) -tags remote -short -skip "^($$skip)$$" ./tests/integration; \
+	  $(WITH_BINARY) MOBULA_TEST_REMOTE=$$network $(GO_TEST) -tags remote -skip "^($$skip)$$" ./tests/integration; \
 	done
 
 .PHONY: remote-test-typescript
@@ -116,7 +116,7 @@ portable-test-libraries: python .venv-libraries/built portable-build ## Do the s
 .PHONY: portable-test-go
 portable-test-go: $(GO_TEST_NEEDS) portable-build ## Do the same for Go. tests/integration/testdata/not-portable.txt lists the tests that are left out.
 	@skip=$$(awk '/^Test/ { print "^" $$1 "$$" }' tests/integration/testdata/not-portable.txt | paste -sd'|'); \
-	$(subst gotestsum,MOBULA_TEST_BINARY=$(PORTABLE_BINARY) $(WITHOUT_LINUX) gotestsum,$(GO_TEST)) -short -skip "$$skip" \
+	$(subst gotestsum,MOBULA_TEST_BINARY=$(PORTABLE_BINARY) $(WITHOUT_LINUX) gotestsum,$(GO_TEST)) -skip "$$skip" \
 	  ./tests/integration ./clients/go/mobula ./internal/segment ./internal/wire ./nodemanager/workerpool
 
 .PHONY: portable-test-typescript
@@ -140,7 +140,7 @@ slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with tw
 
 .PHONY: deploy-test
 deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd units and the Prometheus rules with those systems' tools. It needs Debian.
-	@$(GO_TEST) ./tests/deploy -tools "$(CURDIR)/.bin/deploy"
+	@$(GO_LONG_TEST) ./tests/deploy -tools "$(CURDIR)/.bin/deploy"
 
 .PHONY: gvisor-test
 gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.

@@ -34,6 +34,7 @@ NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" J
 GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(FAST_LINK) \
   gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --junitfile $(REPORT) -- \
   -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
+GO_LONG_TEST = MOBULA_TEST_LONG=1 $(GO_TEST)
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
 go-test tools-test race-test types-test stress: GO_BUILD = go build
 # The property tests draw the same examples in every run. Only `make slow` looks for new ones.
@@ -49,28 +50,28 @@ SLOWEST := /(tests/(integration|servers|languages|newuser)|cmd/mobula|cmd/mobula
 PACKAGES = go list $(PKG) | awk '$$0 ~ "$(SLOWEST)" { print; next } { rest = rest $$0 "\n" } END { printf "%s", rest }'
 
 .PHONY: unit
-unit: ## Run the short Go tests of PKG. It installs nothing.
-	@echo "==> go test -short"
-	@$(ALONE) go test -short -timeout 5m $(PKG)
+unit: ## Run the quick Go tests of PKG. It installs nothing.
+	@echo "==> go test"
+	@$(ALONE) go test -timeout 5m $(PKG)
 
 .PHONY: stress
 stress: python typescript $(if $(findstring tests/libraries,$(TEST)),.venv-libraries/built) ## Repeat a test under CPU load: TEST=PATH [RUN=PATTERN] [COUNT=20].
 	@$(ALONE) $(NODE_OFFLINE) tools/stress.sh "$${TEST:-}" "$${RUN:-}" "$${COUNT:-20}"
 
 .PHONY: go-test
-go-test: $(GO_TEST_NEEDS) ## Run the short Go tests of the runtime and the Go client, including those that call Python and TypeScript.
-	@echo "==> go test -short"
-	@$(GO_TEST) -short -skip TestTheDeclaredTypeArrives $$($(PACKAGES) | grep -vE '$(NOT_RUNTIME)') $(call label,go)
+go-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime and the Go client, including those that call Python and TypeScript.
+	@echo "==> go test"
+	@$(GO_TEST) -skip TestTheDeclaredTypeArrives $$($(PACKAGES) | grep -vE '$(NOT_RUNTIME)') $(call label,go)
 
 .PHONY: tools-test
-tools-test: $(GO_TEST_NEEDS) ## Run the short Go tests of the generator, the docs, a new user's module, the benchmark and the import rules.
-	@echo "==> go test -short: tools and docs"
-	@$(GO_TEST) -short -p 2 $$($(PACKAGES) | grep -E '$(NOT_RUNTIME)' | grep -E '$(NO_RACE)')
+tools-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the generator, the docs, a new user's module, the benchmark and the import rules.
+	@echo "==> go test: tools and docs"
+	@$(GO_TEST) -p 2 $$($(PACKAGES) | grep -E '$(NOT_RUNTIME)' | grep -E '$(NO_RACE)')
 
 .PHONY: race-test
-race-test: $(GO_TEST_NEEDS) ## Run the short Go tests of the runtime, the Go client, the commands and the libraries under the race detector.
-	@echo "==> go test -race -short"
-	@$(GO_TEST) -race -short -p 2 $$($(PACKAGES) | grep -vE '$(NO_RACE)')
+race-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime, the Go client, the commands and the libraries under the race detector.
+	@echo "==> go test -race"
+	@$(GO_TEST) -race -p 2 $$($(PACKAGES) | grep -vE '$(NO_RACE)')
 
 .PHONY: types-test
 types-test: $(GO_TEST_NEEDS) ## Send random types and values between every pair of languages, by every route.

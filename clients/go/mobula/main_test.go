@@ -26,6 +26,11 @@ var address string
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
+	os.Exit(fixture.Isolated(func() int { return runOnCluster(m) }))
+}
+
+// runOnCluster runs the tests and examples while their cluster and their session are open.
+func runOnCluster(m *testing.M) int {
 	check(os.Unsetenv(fixture.LeaseVariable))
 	dir := setUpLanguages()
 	nodes := must(cluster.Start(context.Background(),
@@ -44,7 +49,7 @@ func TestMain(m *testing.M) {
 	stop()
 	check(nodes.Close())
 	check(os.RemoveAll(dir))
-	os.Exit(code)
+	return code
 }
 
 // setUpLanguages changes to a new directory that has the modules of testdata and the npm package, and returns that directory.

@@ -14,7 +14,10 @@ import (
 	"golang.org/x/tools/txtar"
 
 	"github.com/mobula-dev/mobula/codegen/parse"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/internal/labels"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // The simulation has a cluster with a first-fit scheduler, and a provider. A step is five seconds. Work arrives in bursts during the first
@@ -294,10 +295,7 @@ func (w *world) fullCluster() []*Node {
 
 func forSeeds(t *testing.T, test func(w *world)) {
 	t.Helper()
-	seeds := uint64(500)
-	if testing.Short() {
-		seeds = 30
-	}
+	seeds := long.Size(30, uint64(500))
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 // once makes each call once to warm up and once to be timed.
 var once = timing{Least: 1, Round: 10 * time.Microsecond, Rounds: 1} //nolint:gochecknoglobals // constant

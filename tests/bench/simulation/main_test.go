@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/tests/bench/sample"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 func TestMain(m *testing.M) {
@@ -14,14 +16,12 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	m.Run()
+	os.Exit(fixture.Isolated(m.Run))
 }
 
 func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it starts six processes")
-	}
+	long.Test(t, "it starts six processes")
 	var out strings.Builder
 	record := func(c sample.Cell) error {
 		_, err := fmt.Fprintln(&out, c.Table, c.Case, c.Column, c.Values)

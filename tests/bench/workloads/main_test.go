@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"math"
+	"os"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 func TestTheSmallestEfficientTaskIsAsLongAsTheOverhead(t *testing.T) {
 	t.Parallel()

@@ -55,7 +55,7 @@ func AloneFor(t *testing.T, most time.Duration, body func()) {
 		}
 	}()
 	mark := fmt.Sprintf("%d.%d", os.Getpid(), marks.Add(1))
-	cmd := exec.Command(executable, "-test.run="+only(t.Name()), "-test.v", "-test.count=1", "-test.timeout=0", fmt.Sprintf("-test.short=%t", testing.Short()))
+	cmd := exec.Command(executable, "-test.run="+only(t.Name()), "-test.v", "-test.count=1", "-test.timeout=0")
 	cmd.Env = childEnv(mark, envAlone+"="+t.Name(), "TMPDIR="+dir)
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output

@@ -44,12 +44,15 @@ type Program func(ctx context.Context, input string, out io.Writer) error
 // Main is what TestMain calls: it runs the package's tests, or the program that this process was started for, and returns the exit code.
 func Main(m *testing.M, programs map[string]Program) int {
 	name := os.Getenv(envProgram)
+	if name == "" && os.Getenv(envAlone) != "" {
+		return m.Run() // The parent has prepared the environment.
+	}
 	if name == "" {
 		if err := fixture.ShortenLeaseOfLongTests(); err != nil {
 			fmt.Fprintln(os.Stderr, "harness:", err)
 			return 1
 		}
-		return m.Run()
+		return fixture.Isolated(m.Run)
 	}
 	run := programs[name]
 	if name == nodeProgram {

@@ -14,7 +14,7 @@ import (
 func TestMain(m *testing.M) {
 	mobula.Takeover()
 	check(os.Unsetenv(fixture.LeaseVariable))
-	os.Exit(m.Run())
+	os.Exit(fixture.Isolated(m.Run))
 }
 
 func check(err error) {

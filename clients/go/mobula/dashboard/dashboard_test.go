@@ -15,11 +15,12 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/dashboard"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	os.Exit(m.Run())
+	os.Exit(fixture.Isolated(m.Run))
 }
 
 func Example() {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // ctx carries the session that all examples share. Its node has 2 CPUs.
@@ -16,12 +17,16 @@ var ctx context.Context
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
+	os.Exit(fixture.Isolated(func() int { return runInSession(m) }))
+}
+
+// runInSession runs the tests and examples while their session is open.
+func runInSession(m *testing.M) int {
 	shared, stop, err := mobula.Init(context.Background(), mobula.WithCPUs(2))
 	check(err)
 	ctx = shared //nolint:fatcontext // It is set once.
-	code := m.Run()
-	stop()
-	os.Exit(code)
+	defer stop()
+	return m.Run()
 }
 
 func check(err error) {

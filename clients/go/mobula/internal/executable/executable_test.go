@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 var here = System{OS: "linux", Arch: runtime.GOARCH}
@@ -90,9 +92,7 @@ func TestProgramIsBuiltWithItsOwnSettings(t *testing.T) {
 }
 
 func TestThisTestIsBuiltForAnotherProcessor(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it compiles the standard library for another processor")
-	}
+	long.Test(t, "it compiles the standard library for another processor")
 	t.Parallel()
 	other := System{OS: "linux", Arch: "arm64"}
 	if other == here {
@@ -108,9 +108,7 @@ func TestThisTestIsBuiltForAnotherProcessor(t *testing.T) {
 }
 
 func TestProgramFindsItsOwnSource(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it compiles the standard library for another processor")
-	}
+	long.Test(t, "it compiles the standard library for another processor")
 	t.Parallel()
 	want, err := filepath.Abs(filepath.Join("testdata", "driver"))
 	if err != nil {
