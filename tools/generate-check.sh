@@ -9,13 +9,13 @@ trap 'rm -rf "$dir"' EXIT
 tools/copy-sources.sh "$dir/here"
 cp -a "$dir/here" "$dir/generated"
 
-installed=(.bin {tools/buf,tools/python,clients/typescript}/node_modules)
+installed=({tools/buf,tools/python,clients/typescript}/node_modules)
 for path in "${installed[@]}"; do
   ln -s "$PWD/$path" "$dir/generated/$path"
 done
 # With these settings, Go's cache does not depend on the directory, and the build of a wheel uses the same compiled packages.
 CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath" "$dir/generated/tools/generate.sh"
-rm "${installed[@]/#/$dir/generated/}"
+rm -r "$dir/generated/.bin" "${installed[@]/#/$dir/generated/}"
 
 if ! git -C "$dir" --no-pager diff --no-index --no-prefix --stat --patch here generated; then
   echo "the generated files are stale: run make generate, and commit them" >&2

@@ -5,7 +5,8 @@ cd "$(dirname "$0")/.."
 buf=tools/buf/node_modules/.bin/buf
 
 echo "==> buf generate"
-for template in proto/buf.gen{,.session,.controlplane,.typescript,.dashboard}.yaml; do
+$buf generate --clean
+for template in proto/buf.gen.*.yaml; do
   $buf generate --template "$template"
 done
 tools/python-gen.sh .bin/gen-python

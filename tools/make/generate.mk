@@ -1,6 +1,6 @@
 ##@ Generated files
 
-GENERATORS := .bin/protoc.built $(addsuffix /node_modules/.built,tools/buf tools/python clients/typescript)
+GENERATORS := $(addsuffix /node_modules/.built,tools/buf tools/python clients/typescript)
 
 .PHONY: generate
 generate: $(GENERATORS) ## Generate the code of proto/, the copies of the version, and the stubs of annotated Go.

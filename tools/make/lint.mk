@@ -1,6 +1,7 @@
 ##@ Checks that start no node
 
-# The branch with which the schemas must stay compatible.
+# The commits of the releases, and the branch, with which the schemas must stay compatible.
+RELEASES := 3cc0805 688c983 70f1692 bc73409
 PROTO_BASE ?= main
 BUF := tools/buf/node_modules/.bin/buf
 
@@ -15,9 +16,9 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 	@echo "==> golangci-lint"
 	@GOGC=300 GOMEMLIMIT=6GiB .bin/golangci-lint run --allow-parallel-runners ./...
 	@echo "==> buf lint, format, breaking"
-	@$(BUF) lint proto
-	@$(BUF) format -d --exit-code proto
-	@tools/buf-breaking.sh "$(PROTO_BASE)"
+	@$(BUF) lint
+	@$(BUF) format -d --exit-code
+	@tools/buf-breaking.sh "$(PROTO_BASE)" $(RELEASES)
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \

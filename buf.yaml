@@ -1,5 +1,7 @@
-# The protobuf module. `make lint` checks style, format and compatibility with the main branch.
+# The protobuf module. `make lint` checks its style, its format, and its compatibility with the releases.
 version: v2
+modules:
+  - path: proto
 lint:
   use:
     # Naming, packages, enums that start at _UNSPECIFIED, one package a directory.
