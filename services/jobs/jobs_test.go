@@ -21,7 +21,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/directcontrol"
 )
 
-// The tests with real nodes and entrypoints are in clients/python/tests/test_submissions.py.
+// The tests with real nodes and entrypoints are in clients/python/tests/submissions/test_submissions.py.
 
 // newService returns a service that runs nothing, in the second epoch of the node "aa".
 func newService(t *testing.T) (*service, *directcontrol.Client) {

@@ -1,4 +1,4 @@
-// Submitted is the Go program that clients/python/tests/test_submissions.py submits. It prints what a task on the node with the resource
+// Submitted is the Go program that clients/python/tests/submissions/test_submissions.py submits. It prints what a task on the node with the resource
 // "far" sees of the submission's runtime environment.
 package main
 

@@ -59,13 +59,13 @@ long-jobs-test: python .venv-libraries/built ## Run submissions on three servers
 
 .PHONY: upgrade-test
 upgrade-test: python ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.
-	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/test_random_programs.py); done
-	@$(call upgrade-from,$(PREVIOUS)) tests/test_lease_versions.py
+	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/random_programs/test_random_programs.py); done
+	@$(call upgrade-from,$(PREVIOUS)) tests/cluster/test_lease_versions.py
 
 .PHONY: debugger-test
 debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task, and run the long tests of breakpoints. It needs micromamba.
 	@$(GO_LONG_TEST) -run TestDelve ./tests/replay -delve "$(CURDIR)/.bin/dlv"
-	@$(call pytest-in,.venv) -m slow tests/test_breakpoints.py
+	@$(call pytest-in,.venv) -m slow tests/observability/test_breakpoints.py
 
 .PHONY: collector-test
 collector-test: $(GO_TEST_NEEDS) .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector.
@@ -144,7 +144,7 @@ deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd u
 
 .PHONY: gvisor-test
 gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.
-	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m slow tests/test_gvisor.py
+	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m slow tests/gvisor/test_gvisor.py
 
 conda-suite-%: python typescript ## Run the Python tests on a Python from conda-forge. % is its version, such as 3.14.
 	@$(FAST_LINK) tools/conda-test.sh suite $* $(PYTEST) $(PARALLEL) $(CORE_ONLY)
@@ -156,7 +156,8 @@ pure-python-test: python typescript ## Run the Python tests without the C extens
 .PHONY: sanitizer-test
 sanitizer-test: python ## Run the tests of the C extension under AddressSanitizer. It needs gcc.
 	@$(WITH_BINARY) tools/sanitizer-test.sh $(PYTEST) $(PARALLEL) -m 'not slow and not check' \
-	  $(patsubst %,tests/test_%.py,fast fast_scalars msgpack wire poller session deferred_output batching actor_calls) \
+	  $(patsubst %,tests/session/test_%.py,fast fast_scalars wire poller session deferred_output batching) \
+	  tests/objects/test_msgpack.py tests/calls/test_actor_calls.py \
 	  $(patsubst %,tests/conformance/test_%.py,tasks actors refs get_wait generators)
 
 .PHONY: dependencies-test
@@ -165,15 +166,16 @@ dependencies-test: python ## Test the wheel with the lowest and the newest allow
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients search_service switch test_breakpoints.py test_gvisor.py test_lease_versions.py test_node_limits.py test_random_programs.py)
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients search_service switch gvisor random_programs \
+	  observability/test_breakpoints.py cluster/test_lease_versions.py endurance/test_node_limits.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.
-	@$(call pytest-in,.venv) -m slow tests/test_node_limits.py
+	@$(call pytest-in,.venv) -m slow tests/endurance/test_node_limits.py
 
 .PHONY: soak-test
 soak-test: python ## Check what thousands of rounds of mixed work leave behind.
-	@$(call pytest-in,.venv,MOBULA_SOAK=2000) tests/test_soak.py
+	@$(call pytest-in,.venv,MOBULA_SOAK=2000) tests/endurance/test_soak.py
 
 .PHONY: search-test
 search-test: search-example ## Keep examples/search under load while each node is drained, killed and restarted. LOAD_SECONDS is 600 by default.
@@ -199,12 +201,12 @@ switch-packages-test: python ## Run packages from PyPI with mobula-ray beside th
 
 .PHONY: third-party-test
 third-party-test: python ## Run packages from PyPI that are written for Ray.
-	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=1) tests/test_third_party.py
+	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=1) tests/third_party/test_third_party.py
 
 .PHONY: third-party-torch-test
 third-party-torch-test: python ## Run those of them that need torch.
-	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=all) tests/test_third_party.py \
-	  -k "$$(grep -lx '# big' tests/third_party/*.py | xargs basename -s .py | xargs | sed 's/ / or /g')"
+	@$(call pytest-in,.venv,MOBULA_THIRD_PARTY=all) tests/third_party/test_third_party.py \
+	  -k "$$(grep -lx '# big' tests/third_party/programs/*.py | xargs basename -s .py | xargs | sed 's/ / or /g')"
 
 llm-test-%: python ## Start a framework for language models on two nodes with declared GPUs. % is vllm, verl, openrlhf, xenna or ray.
 	@$(call pytest-in,.venv) -m slow tests/llm_frameworks -k test_$*_

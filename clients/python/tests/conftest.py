@@ -20,8 +20,9 @@ from support import nodes
 _TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
 _LONGEST = (
-    "test_crosslanguage", "test_runtime_env", "conformance/test_cluster", "test_cluster_ownership_transfer", "test_spilling",
-    "test_tracing", "test_detached_values", "test_interactive_interrupts", "test_interactive_programs", "test_fast", "test_dropin",
+    "crosslanguage/test_crosslanguage", "workers/test_runtime_env", "conformance/test_cluster", "cluster/test_cluster_ownership_transfer",
+    "objects/test_spilling", "observability/test_tracing", "calls/test_detached_values", "interactive/test_interactive_interrupts",
+    "interactive/test_interactive_programs", "session/test_fast", "dropin/test_dropin",
 )  # fmt: skip
 _WARM = {"asyncio", "joblib", "mobula.util.collective", "mobula.util.state", "numpy"}
 _WARM_IN_LIBRARIES = {

@@ -27,7 +27,7 @@ def test_arrays_pass_between_tasks_actors_and_joblib(wheel: Path, tmp_path: Path
 
 @pytest.mark.slow
 def test_pip_installs_from_a_git_url_as_the_manual_says(binary: str, tmp_path: Path) -> None:
-    """pip clones the last commit. tests/test_package.py covers the build of the binary."""
+    """pip clones the last commit. tests/distribution/test_package.py covers the build of the binary."""
     (requirement,) = re.findall(r"pip install '(.* @ git\+.*)'", (ROOT / "docs" / "start" / "install.md").read_text())
     commit = run("git", "rev-parse", "HEAD", cwd=ROOT).strip()
     local = requirement.replace("https://HOST/mobula.git@COMMIT", f"{ROOT.as_uri()}@{commit}")

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 bounds = pytest.mark.parametrize("bound", ["lowest", "newest"])
 
 CORE: list[str] = MANIFEST["project"]["dependencies"]
-SUITE = ("test_values.py", "test_errors.py", "test_session.py", "conformance")
+SUITE = ("objects/test_values.py", "calls/test_errors.py", "session/test_session.py", "conformance")
 
 
 def at(bound: str, ranges: list[str]) -> list[str]:

@@ -1,7 +1,7 @@
 """Turns every driver into a remote driver.
 
 A node that a test would start for itself becomes a node of ``mobula up``, and ``init`` connects to its gateway. The node shares the driver's
-variables and import path, as tests expect. test_remote_driver.py has the tests in which it does not.
+variables and import path, as tests expect. drivers/test_remote_driver.py has the tests in which it does not.
 """
 
 from __future__ import annotations

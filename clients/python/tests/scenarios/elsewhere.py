@@ -37,7 +37,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "Records are removed by their number, not by their age.",
     ),
     "A19": (
-        _PYTHON + "test_detached_values.py::test_what_an_actor_keeps_outlives_the_program_that_gave_it",
+        _PYTHON + "calls/test_detached_values.py::test_what_an_actor_keeps_outlives_the_program_that_gave_it",
         "The refs that a detached actor keeps outlive their driver.",
     ),
     "O01": (_NODE + "TestAPutLivesUntilItsLastHoldIsDropped", "Reference counts are exact."),
@@ -57,7 +57,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "The tasks of a paused node are retried on other nodes, and the node stops when it resumes.",
     ),
     "M01": (
-        _PYTHON + "test_out_of_memory.py::test_an_actor_that_is_ended_for_lack_of_memory_says_so_too",
+        _PYTHON + "workers/test_out_of_memory.py::test_an_actor_that_is_ended_for_lack_of_memory_says_so_too",
         "An actor that is killed above the memory threshold has an error that says so.",
     ),
     "M02": (_NODE + "TestAnOOMKilledTaskIsRetried", "A task that is killed for lack of memory has a separate retry budget."),
@@ -69,12 +69,12 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "The task fails after eight retries, not at once.",
     ),
     "M07": (
-        _PYTHON + "test_spilling.py::test_ten_times_the_store_is_put_read_and_passed_on",
+        _PYTHON + "objects/test_spilling.py::test_ten_times_the_store_is_put_read_and_passed_on",
         "Values of ten times the store's size are put and read back.",
     ),
     "M10": ("nodemanager/objectstore::TestPinnedAndMemoryOnlyObjectsAreNotSpilled", "An object is not spilled while a process reads it."),
     "M11": (
-        _PYTHON + "test_spilling.py::test_a_place_that_values_cannot_go_to_is_refused",
+        _PYTHON + "objects/test_spilling.py::test_a_place_that_values_cannot_go_to_is_refused",
         "An unusable spill directory is refused when the node starts.",
     ),
     "C03": (_GO + "TestCancellationsThatRaceResolveEveryRef", "If cancellations race with their tasks, each ref has its value or is cancelled."),

@@ -52,8 +52,8 @@ Further tests check the rules of [What survives a failure](../clusters/failures.
   [under load](../../tests/integration/cluster_storm_test.go), and [suspended machines](../../agent/cluster/heartbeat_test.go)
 * [the failover of servers](../../tests/servers/failover_test.go), [damaged logs](../../tests/servers/membership_test.go) and
   [the loss of the only server](../../cmd/mobula/cluster_test.go)
-* [ownership transfer](../../clients/python/tests/test_cluster_ownership_transfer.py)
-* detached actors in [Python](../../clients/python/tests/test_cluster_detached.py) and [Go](../../tests/integration/detached_test.go)
+* [ownership transfer](../../clients/python/tests/cluster/test_cluster_ownership_transfer.py)
+* detached actors in [Python](../../clients/python/tests/cluster/test_cluster_detached.py) and [Go](../../tests/integration/detached_test.go)
 """
 
 

@@ -39,5 +39,5 @@ append, and handling a frame twice is harmless.
 
 Since Python 3.13, a conditional jump back to the start of a loop is not protected by the enclosing `with` or `try`. An interrupt there would skip
 the release of a lock. So such a loop is in a function of its own, or it is a `for` or `while True` whose last statement is not an `if`.
-`tests/test_locks.py` checks the bytecode.
+`tests/session/test_locks.py` checks the bytecode.
 """
