@@ -63,7 +63,7 @@ check: ## Run the other stages of CI: linters, the race detector, and the tests 
 	@$(PYTHON) tools/stages/run.py $(or $(STAGES),check)
 
 .PHONY: slow
-slow: ## Run the long suites, which take hours. STAGES='NAME ...' chooses some, and `.ci/run --list` names them.
+slow: ## Run the long suites, which take hours, except those that have passed on this commit. STAGES='NAME ...' chooses some.
 	@$(PYTHON) tools/stages/run.py $(or $(STAGES),slow)
 
 .PHONY: clean

@@ -29,9 +29,10 @@ python-lint: python ## Check the style and types of the Python client.
 	@echo "==> ruff check, ruff format, mypy, pyright"
 	@cd clients/python && ../../.venv/bin/ruff check . && ../../.venv/bin/ruff format --check . && ../../.venv/bin/mypy
 	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
+	@.venv/bin/ruff format --check --config clients/python/pyproject.toml $(PYTHON_OUTSIDE)
 	@cd tools/api && ../../.venv/bin/mypy --strict check.py
 	@cd tools/release && ../../.venv/bin/mypy --strict .
-	@cd tools/stages && ../../.venv/bin/mypy --strict run.py
+	@cd tools/stages && ../../.venv/bin/mypy --strict run.py stress.py
 	@cd tests/bench && ../../.venv/bin/mypy --strict runner
 	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.bin/mypy-image .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
@@ -40,7 +41,7 @@ python-lint: python ## Check the style and types of the Python client.
 .PHONY: typescript-lint
 typescript-lint: typescript ## Check the style of the TypeScript client, and the form of its package.
 	@echo "==> biome, publint, attw"
-	@npm --prefix clients/typescript run --silent lint
+	@npm --prefix clients/typescript run --silent lint -- --error-on-warnings
 	@npm --prefix clients/typescript run --silent check-package >/dev/null
 
 .PHONY: dashboard-lint

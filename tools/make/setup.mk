@@ -22,7 +22,8 @@ NODE_OFFLINE = NODE_EXTRA_CA_CERTS=
 
 .PHONY: setup
 setup: ## Build and install everything that several stages share. That includes torch, which takes some GB.
-	@$(MAKE) --jobs 3 --keep-going python .venv-libraries/built typescript $(WEB)/node_modules/.built .bin/gotestsum.built
+	@$(MAKE) --jobs 3 --keep-going python .venv-libraries/built typescript $(WEB)/node_modules/.built tools/buf/node_modules/.built \
+	  .bin/gotestsum.built
 
 # A Go module below tools/ lists its programs as tools. They are built for this machine, whatever GOOS and GOARCH say.
 .bin/%.built: tools/%/go.mod tools/%/go.sum
@@ -69,25 +70,27 @@ DEBIAN_gvisor := runsc
 	@tools/unpack-debian.sh .bin/$* $(DEBIAN_$*)
 	@touch $@
 
+# install-once runs the command $(2) unless the target already contains the installation's key. The key is a checksum of the target's
+# prerequisites and of the output of the command $(1). So a pin that changes affects only the installations that use it.
+define install-once
+@key=$$({ $(1); cat $^; } | cksum); \
+if [[ ! -e $@ || $$(<$@) != "$$key" ]]; then echo "==> install $(@D) (once)"; rm -f $@; $(2); fi; \
+echo "$$key" >$@
+endef
+
 %/node_modules/.built: %/package.json %/package-lock.json
-	@echo "==> install $* (once)"
-	@npm --prefix $* ci --ignore-scripts --no-audit --no-fund --loglevel=error
-	@touch $@
+	$(call install-once,node --version,npm --prefix $* ci --ignore-scripts --no-audit --no-fund --loglevel=error)
 
 # python-environment creates the environment in the target's directory. $(1) are the arguments of `pip install`.
 define python-environment
-@echo "==> install $(@D) (once)"
-@$(PYTHON) -m venv --clear --without-pip $(@D)
-@uv pip install --quiet --python $(@D)/bin/python $(1)
-@touch $@
+$(call install-once,$(PYTHON) -c 'import sys; print(sys.executable + sys.version)'; echo $(1), \
+  $(PYTHON) -m venv --clear --without-pip $(@D); uv pip install --quiet --python $(@D)/bin/python $(1))
 endef
 
-PYTHON_PINS := $(addprefix clients/python/,requirements-dev.txt pyproject.toml hatch_build.py)
-
-.venv/dependencies: $(PYTHON_PINS) clients/python/requirements-lint.txt | .bin/uv.built
+.venv/dependencies: clients/python/requirements-dev.txt clients/python/requirements-lint.txt | .bin/uv.built
 	$(call python-environment,-r clients/python/requirements-dev.txt -r clients/python/requirements-lint.txt)
 
-.venv-libraries/dependencies: $(PYTHON_PINS) $(wildcard clients/python/*-libraries.txt) | .bin/uv.built
+.venv-libraries/dependencies: clients/python/requirements-dev.txt $(sort $(wildcard clients/python/*-libraries.txt)) | .bin/uv.built
 	$(call python-environment,-r clients/python/requirements-libraries.txt)
 
 .venv-docs/dependencies: tools/docs/requirements.txt | .bin/uv.built
@@ -107,11 +110,13 @@ define python-package
 @touch $@
 endef
 
-.venv/built: .venv/dependencies $(wildcard clients/python/src/mobula/_c/*) | build
+PYTHON_PROJECT := clients/python/pyproject.toml clients/python/hatch_build.py
+
+.venv/built: .venv/dependencies $(PYTHON_PROJECT) $(wildcard clients/python/src/mobula/_c/*) | build
 	$(python-package)
 
 # Both installations write the same extension, so this installation waits for the first.
-.venv-libraries/built: .venv-libraries/dependencies | python
+.venv-libraries/built: .venv-libraries/dependencies $(PYTHON_PROJECT) | python
 	$(python-package)
 
 .PHONY: python

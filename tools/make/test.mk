@@ -36,7 +36,7 @@ GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep
   -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
 GO_LONG_TEST = MOBULA_TEST_LONG=1 $(GO_TEST)
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
-go-test tools-test race-test types-test stress: GO_BUILD = go build
+go-test tools-test race-test types-test stress: export GO_BUILD = go build
 # The property tests draw the same examples in every run. Only `make slow` looks for new ones.
 unit go-test tools-test race-test: export RAPID_SEED ?= 1
 
@@ -55,8 +55,9 @@ unit: ## Run the quick Go tests of PKG. It installs nothing.
 	@$(ALONE) go test -timeout 5m $(PKG)
 
 .PHONY: stress
-stress: python typescript $(if $(findstring tests/libraries,$(TEST)),.venv-libraries/built) ## Repeat a test under CPU load: TEST=PATH [RUN=PATTERN] [COUNT=20].
-	@$(ALONE) $(NODE_OFFLINE) tools/stress.sh "$${TEST:-}" "$${RUN:-}" "$${COUNT:-20}"
+stress: python typescript ## Repeat tests under CPU load: TEST=PATH [RUN=PATTERN], or SINCE=COMMIT for the new tests. COUNT and MINUTES limit it.
+	@$(ALONE) $(NODE_OFFLINE) .venv/bin/python tools/stages/stress.py --test="$${TEST:-}" --run="$${RUN:-}" --since="$${SINCE:-}" \
+	  $${COUNT:+--count="$$COUNT"} $${MINUTES:+--minutes="$$MINUTES"}
 
 .PHONY: go-test
 go-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime and the Go client, including those that call Python and TypeScript.
@@ -87,7 +88,6 @@ python-test: python typescript ## Run the tests of the Python client.
 .PHONY: go-actors
 go-actors: build
 	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
-stress: $(if $(findstring clients/typescript,$(TEST)),go-actors)
 
 .PHONY: typescript-test
 typescript-test: python typescript go-actors ## Run the tests of the TypeScript client, against a node with Python and Go workers.
@@ -109,7 +109,7 @@ install-test: python ## Run the conformance suite against the wheel in a plain e
 
 .PHONY: conda-test
 conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
-	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/test_first_program.py tests/test_lazy_annotations.py tests/test_locks.py tests/test_zygote.py
+	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/drivers/test_first_program.py tests/crosslanguage/test_lazy_annotations.py tests/session/test_locks.py tests/workers/test_zygote.py
 
 .PHONY: portable-build
 portable-build:
@@ -145,8 +145,8 @@ upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EAR
 .PHONY: upgrade-smoke-test
 upgrade-smoke-test: python ## Run random programs on one cluster with nodes of the previous version. It needs the git history.
 	@if [[ $$(git rev-parse --is-shallow-repository) == true ]]; then tools/skip.sh upgrade "the clone is shallow"; exit; fi; \
-	$(call upgrade-from,$(PREVIOUS)) 'tests/test_random_programs.py::test_nodes_of_two_versions_work_together[a+home]'
+	$(call upgrade-from,$(PREVIOUS)) 'tests/random_programs/test_random_programs.py::test_nodes_of_two_versions_work_together[a+home]'
 
 .PHONY: stages-test
-stages-test: .venv/dependencies .bin/gotestsum.built ## Test the runner of the stages, and the scripts that make uses.
+stages-test: .venv/dependencies .bin/gotestsum.built tools/buf/node_modules/.built ## Test the runner of the stages, and the scripts that make uses.
 	@cd tools/stages && ../../.venv/bin/python $(PYTEST) -p no:asyncio

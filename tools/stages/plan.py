@@ -27,10 +27,12 @@ class Stage:
     minutes: float
     queue: Queue
     arguments: tuple[str, ...]
+    slow: bool
+    """Whether the stage is in the group "slow", whose results are recorded."""
 
 
-def _stage(name: str, minutes: float, queue: str = Queue.SUITES, make: str = "") -> Stage:
-    return Stage(name, minutes, Queue(queue), tuple(shlex.split(make or name)))
+def _stage(name: str, slow: bool, minutes: float, queue: str = Queue.SUITES, make: str = "") -> Stage:
+    return Stage(name, minutes, Queue(queue), tuple(shlex.split(make or name)), slow)
 
 
 def select(file: Path, names: Sequence[str]) -> list[Stage]:
@@ -40,7 +42,8 @@ def select(file: Path, names: Sequence[str]) -> list[Stage]:
         LookupError: A name is unknown.
     """
     plan = tomllib.loads(file.read_text())
-    stages = {name: _stage(name, **settings) for table in plan["stages"].values() for name, settings in table.items()}
+    slow = plan["groups"].get("slow", ())
+    stages = {name: _stage(name, title in slow, **settings) for title, table in plan["stages"].items() for name, settings in table.items()}
     chosen: list[str] = []
     for name in names or stages:
         if name in plan["groups"]:

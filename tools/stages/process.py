@@ -49,6 +49,14 @@ def run(command: Sequence[str], environment: Mapping[str, str], log: Path, limit
     return Exit(problem or ("failed" if child.returncode else ""), time.monotonic() - start, usage.ru_utime + usage.ru_stime)
 
 
+def stop_on_signals(stop: threading.Event) -> None:
+    """Sets `stop` when this program is asked to exit."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+        # A signal that is ignored, as under nohup, gets a handler too. Otherwise the tests would inherit that it is ignored.
+        ignored = signal.getsignal(number) == signal.SIG_IGN
+        signal.signal(number, (lambda *_: None) if ignored else (lambda *_: stop.set()))
+
+
 def _exits(pid: int, limit_s: float, stop: threading.Event) -> bool:
     """Waits for the child without reaping it, so that no other process can get the number of its group."""
     deadline = time.monotonic() + limit_s

@@ -53,11 +53,16 @@ def allowed_skips(file: Path) -> list[AllowedSkip]:
 
 
 def read(directory: Path) -> list[Case]:
-    """Returns the tests of all reports in a directory. An unreadable report counts as a failed test, because it could hide skips."""
+    """Returns the tests of all reports in a directory.
+
+    An unreadable report counts as a failed test, because it could hide skips. So does a report without tests, because Go succeeds
+    when the pattern of -run matches nothing.
+    """
     cases: list[Case] = []
     for file in sorted(directory.iterdir()):
         try:
-            cases += map(_case, ElementTree.parse(file).iter("testcase"))
+            found = list(map(_case, ElementTree.parse(file).iter("testcase")))
+            cases += found or [Case(f"the report {file.name}", "failed", message="it has no test")]
         except ElementTree.ParseError as error:
             cases.append(Case(f"the report {file.name}", "failed", message=f"it is incomplete: {error}"))
     return cases

@@ -23,6 +23,8 @@ class Result:
     output: str = ""
     cases: Sequence[Case] = ()
     unlisted_skips: Sequence[Case] = ()
+    recorded: bool = False
+    """Whether the result comes from an earlier run."""
 
     @property
     def passed(self) -> bool:
@@ -36,7 +38,7 @@ def duration(seconds: float) -> str:
 
 
 def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
-    """Yields the slowest tests, then the problems, and then the table of stages."""
+    """Yields the slowest tests, then the problems, and then the table of stages. `wall_s` is the elapsed time of this run."""
     tests = sorted(((case.seconds, result.stage, case.name) for result in results for case in result.cases), reverse=True)
     if tests:
         yield "\n### The slowest tests"
@@ -44,14 +46,16 @@ def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
     for result in results:
         yield from _problems(result)
 
-    row = "{:<24} {:<14} {:>7} {:>7} {:>7} {:>7}".format
-    yield "\n" + row("Stage", "Result", "Wall", "CPU", "Tests", "Skipped")
+    row = "{:<24} {:<14} {:>7} {:>7} {:>7} {:>7}  {}".format
+    yield "\n" + row("Stage", "Result", "Wall", "CPU", "Tests", "Skipped", "")
     for result in results:
         skipped = sum(case.outcome == "skipped" for case in result.cases)
-        yield row(result.stage, result.verdict, duration(result.exit.wall_s), duration(result.exit.cpu_s), len(result.cases) or "", skipped or "")
+        times = duration(result.exit.wall_s), duration(result.exit.cpu_s)
+        yield row(result.stage, result.verdict, *times, len(result.cases) or "", skipped or "", "from an earlier run" if result.recorded else "")
     counts = Counter(case.outcome for result in results for case in result.cases)
     verdict = "passed" if all(result.passed for result in results) else "failed"
-    yield row("all", verdict, duration(wall_s), duration(sum(result.exit.cpu_s for result in results)), counts.total(), counts["skipped"])
+    wall_s += sum(result.exit.wall_s for result in results if result.recorded)
+    yield row("all", verdict, duration(wall_s), duration(sum(result.exit.cpu_s for result in results)), counts.total(), counts["skipped"], "")
     if tests:
         yield f"\ntests: {counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped"
 

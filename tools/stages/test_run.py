@@ -11,9 +11,8 @@ from pathlib import Path
 import plan
 import psutil
 import pytest
+from project import ROOT, RUN, commit, define, run, verdicts, write
 
-ROOT = Path(__file__).resolve().parents[2]
-RUN = [sys.executable, ROOT / "tools/stages/run.py"]
 REPORT = '"$$MOBULA_TEST_REPORTS/report"'
 SKIPPERS = {
     "a Python test": (
@@ -34,32 +33,6 @@ SKIPPERS = {
     ),
     "a script": ({}, f"{ROOT}/tools/skip.sh tensor 'no torch'"),
 }
-
-
-@pytest.fixture(autouse=True)
-def _project(tmp_path, monkeypatch):
-    (tmp_path / "project/.ci").mkdir(parents=True)
-    monkeypatch.chdir(tmp_path / "project")
-    Path(".ci/allowed-skips.toml").write_text("skip = []")
-
-
-def define(recipes, **settings):
-    Path("Makefile").write_text("".join(f"{name}:\n\t@{recipe}\n" for name, recipe in recipes.items()))
-    stages = "".join(f"{name} = {{ {settings.get(name, 'minutes = 2')} }}\n" for name in recipes)
-    Path(".ci/stages.toml").write_text(f'[groups]\nci = ["all"]\n[stages.all]\n{stages}')
-
-
-def verdicts(output):
-    return dict(re.findall(r"^(\w+) +([a-z ]+?) +\d+:\d\d +\d+:\d\d", output, re.MULTILINE))
-
-
-def run(*arguments, command=RUN):
-    done = subprocess.run([*command, *arguments], stdout=subprocess.PIPE, text=True, timeout=240)
-    print(done.stdout)
-    found = verdicts(done.stdout)
-    assert done.returncode == (0 if found.pop("all") == "passed" else 1)
-    assert (done.returncode == 0) == (set(found.values()) == {"passed"})
-    return found
 
 
 def test_the_stages_after_a_failure_still_run():
@@ -115,8 +88,7 @@ def test_pairs_run_together_after_the_suites():
 
 @pytest.mark.parametrize(("files", "recipe"), SKIPPERS.values(), ids=SKIPPERS)
 def test_a_skip_fails_ci_until_it_is_listed(files, recipe):
-    for name, text in files.items():
-        Path(name).write_text(text)
+    write(files)
     define({"suite": recipe})
     assert run("--strict-skips") == {"suite": "unlisted skips"}
     Path(".ci/allowed-skips.toml").write_text('[[skip]]\ntests = ["*tensor"]\nreasons = ["no torch"]')
@@ -132,31 +104,62 @@ def test_an_entry_allows_only_its_own_stage_test_and_reason(wrong):
     assert run() == {"suite": "passed"}
 
 
-@pytest.mark.parametrize("report", ["", '<testcase name="it"><failure/></testcase>'], ids=["empty", "with a failure"])
+@pytest.mark.parametrize("report", ["", "<testsuites/>", '<testcase name="it"><failure/></testcase>'], ids=["empty", "no test", "a failure"])
 def test_a_bad_report_fails_a_stage_that_exits_with_zero(report):
     define({"suite": f"echo '{report}' >{REPORT}"})
     assert run() == {"suite": "failed"}
 
 
+def test_a_go_pattern_that_matches_no_test_fails_its_stage():
+    write(SKIPPERS["Go"][0])
+    define({"suite": f"gotestsum --junitfile {REPORT} -- -vet=off -run TestRenamed ."})
+    assert run() == {"suite": "failed"}
+
+
 @pytest.fixture
-def _repository(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+def _repository():
     shutil.copytree(ROOT / "tools/stages", "tools/stages", ignore=shutil.ignore_patterns(".*", "__*"))
     for script in (".ci/run", "tools/copy-sources.sh"):
         shutil.copy(ROOT / script, script)
-    prepare = """echo ignored >.gitignore; echo a==1 >requirements.txt; touch deleted; git init -q -b main; git add .
-        git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q -m first; rm deleted; touch new ignored"""
-    subprocess.run(["bash", "-ec", prepare], check=True)
+    commit({".gitignore": "ignored\n__pycache__\n/bin\n", "deleted": ""})
+    Path("deleted").unlink()
+    write({"new": "", "ignored": ""})
 
 
 @pytest.mark.usefixtures("_repository")
-def test_ci_keeps_dependencies_until_a_pin_changes():
-    define({"installs": "mkdir .venv && touch .venv/built .venv/package", "finds": "test -e .venv/package -a ! -e .venv/built -a ! -e .gitignore"})
-    assert run("installs", command=[".ci/run"]) == {"installs": "passed"}
-    Path(".gitignore").unlink()
-    assert run("finds", command=[".ci/run"]) == {"finds": "passed"}
-    Path("requirements.txt").write_text("a==2")
-    assert run("installs", command=[".ci/run"]) == {"installs": "passed"}
+def test_ci_keeps_each_environment_until_its_own_pin_changes(tmp_path):
+    log = tmp_path / "installed"
+    define({"installs": "test ! -e .venv-a/built && touch .venv-a/built"})
+    with open("Makefile", "a") as makefile:
+        makefile.write(f"""SHELL := bash
+include {ROOT}/tools/make/setup.mk
+installs: .venv-a/dependencies .venv-b/dependencies
+.venv-%/dependencies: %.txt
+\t$(call install-once,true,mkdir -p $(@D); printf $* >>{log})
+""")
+    write({"a.txt": "a==1", "b.txt": "b==1"})
+
+    def installed():
+        log.write_text("")
+        assert run(command=[".ci/run"]) == {"installs": "passed"}
+        return log.read_text()
+
+    assert installed() == "ab"
+    os.utime("a.txt")
+    assert installed() == ""
+    write({"b.txt": "b==2"})
+    os.utime("b.txt", (1e9, 1e9))
+    assert installed() == "b"
+
+
+@pytest.mark.usefixtures("_repository")
+def test_ci_selects_and_resumes_in_its_copy():
+    define({"quick": "true", "long": "true"}, slow=["long"])
+    commit({".ci/paths.toml": '[areas]\nall = ["*"]\n[sets]\n[stages]\nquick = ["*.go"]'})
+    assert run("slow", command=[".ci/run"]) == {"long": "passed"}
+    assert run("--results", "HEAD", command=[".ci/run"]) == {"long": "passed"}
+    write({"main.go": ""})
+    assert run("--since", "HEAD", command=[".ci/run"]) == {"quick": "passed"}
 
 
 @pytest.mark.usefixtures("_repository")
@@ -167,9 +170,7 @@ def test_ci_runs_in_a_clean_copy_with_the_uncommitted_changes():
     assert not Path("left").exists()
 
 
-def test_a_tool_is_installed_once_for_each_pin_and_again_after_a_failure(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-
+def test_a_tool_is_installed_once_for_each_pin_and_again_after_a_failure():
     def install(pin, source):
         Path("source").write_text(source)
         done = subprocess.run([ROOT / "tools/cached.sh", "tool", pin, 'grep -v broken source >"$PREFIX/tool"'])
