@@ -146,8 +146,19 @@ deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd u
 gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.
 	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m slow tests/gvisor/test_gvisor.py
 
-conda-suite-%: python typescript ## Run the Python tests on a Python from conda-forge. % is its version, such as 3.14.
-	@$(FAST_LINK) tools/conda-test.sh suite $* $(PYTEST) $(PARALLEL) $(CORE_ONLY)
+# Each of the older interpreters also covers one variation of the client, which saves three runs of the suite.
+# The tests that a variation leaves out then run without it, so that every interpreter runs every test.
+VARIATION_3.11 = MOBULA_PURE_PYTHON=1 $(PYTEST) $(PARALLEL)
+VARIATION_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_plain)
+VARIATION_3.13 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_cut)
+LEFT_OUT_3.11 = $(PYTEST) -m 'check and not slow'
+LEFT_OUT_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --not-remote
+LEFT_OUT_3.13 = $(LEFT_OUT_3.12)
+conda-pytest = $(FAST_LINK) tools/conda-test.sh suite $*
+
+conda-suite-%: python typescript cutproxy ## Run the Python tests on conda-forge's Python %: 3.11 without the C extension, 3.12 with remote drivers, 3.13 with their connections cut, or 3.14.
+	@$(if $(VARIATION_$*),$(conda-pytest) $(VARIATION_$*) $(SHORT_CORE))
+	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST)) $(PARALLEL) $(CORE_ONLY)
 
 .PHONY: pure-python-test
 pure-python-test: python typescript ## Run the Python tests without the C extension.

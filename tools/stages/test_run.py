@@ -190,6 +190,18 @@ def test_the_projects_stages_cover_every_suite_of_the_makefile():
     text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
     suites = set(re.findall(r"^([a-z%-]+):.*## ", text, re.MULTILINE))
     without_stage = {suite for suite in suites if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)}
-    assert without_stage == {"go-test", "python-test", "typescript-test", "remote-test", "portable-test", "unit", "stress"}
+    parts_of_stages = {"go-test", "python-test", "typescript-test", "pure-python-test", "remote-test-python-%"}
+    assert without_stage == parts_of_stages | {"remote-test", "portable-test", "unit", "stress"}
     assert ("test",) in [stage.arguments for stage in stages]
     assert max(stage.minutes for stage in plan.select(ROOT / ".ci/stages.toml", ["slow"])) <= 20
+
+
+@pytest.mark.parametrize(
+    ("version", "variation", "left_out"),
+    [("3.11", "MOBULA_PURE_PYTHON=1", "-m 'check and"), ("3.12", "--network=''", "--not-remote"), ("3.13", "-cut-every", "--not-remote")],
+)
+def test_an_interpreter_runs_its_variation_and_then_the_remaining_tests(version, variation, left_out):
+    assert plan.select(ROOT / ".ci/stages.toml", [f"conda-suite-{version}"])[0].slow
+    commands = subprocess.check_output(["make", "--dry-run", "-o", "python", "-o", "typescript", f"conda-suite-{version}"], cwd=ROOT, text=True)
+    first, second = (line for line in commands.splitlines() if f"conda-test.sh suite {version}" in line)
+    assert variation in first and variation not in second and left_out in second
