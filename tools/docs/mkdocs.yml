@@ -250,4 +250,5 @@ nav:
       - internals/scenarios.md
       - Design decisions: []
       - contributing.md
+      - internals/testing.md
       - Checklists: []

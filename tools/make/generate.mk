@@ -2,6 +2,11 @@
 
 GENERATORS := $(addsuffix /node_modules/.built,tools/buf tools/python clients/typescript)
 
+.PHONY: buf
+buf: tools/buf/node_modules/.built ## Install the pinned version of buf as .bin/buf.
+	@mkdir -p .bin
+	@ln -sf ../tools/buf/node_modules/.bin/buf .bin/buf
+
 .PHONY: generate
 generate: $(GENERATORS) ## Generate the code of proto/, the copies of the version, and the stubs of annotated Go.
 	@tools/generate.sh
