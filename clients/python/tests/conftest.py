@@ -13,9 +13,13 @@ import tempfile
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from types import ModuleType
+from typing import TYPE_CHECKING
 
 import pytest
-from support import nodes
+from support import launcher, nodes
+
+if TYPE_CHECKING:
+    from mobula.cluster_utils import Cluster
 
 _TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
@@ -42,7 +46,22 @@ _WARM_IN_LIBRARIES = {
 # A shell ignores it for what it starts in the background, and so would the programs that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main(config: pytest.Config) -> None:
+    if launcher.is_needed(config):
+        launcher.restart(config)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds")
+    config.addinivalue_line("markers", "extended: takes seconds, and its feature has a quicker case: `make slow` runs it, with -m extended")
+    if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
+        _configure_hypothesis()
+
+
+def _configure_hypothesis() -> None:
     from hypothesis import HealthCheck, settings
     from hypothesis.internal.conjecture import providers
 
@@ -53,10 +72,6 @@ if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in
     # Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this process has run before.
     assert hasattr(providers, "_get_local_constants")
     providers._get_local_constants = lambda: providers._local_constants
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -172,3 +187,15 @@ def node(binary: str) -> Iterator[None]:
     mobula.init(num_cpus=4, resources={"token": 2}, namespace="tests")
     yield
     mobula.shutdown()
+
+
+def _cluster(binary: str) -> Iterator[Cluster]:
+    """A cluster without nodes. The first node that is added becomes the head, and all nodes are stopped afterwards."""
+    from support.clusters import empty_cluster  # The conformance suite also runs on Ray, without Mobula.
+
+    with empty_cluster() as made:
+        yield made
+
+
+cluster = pytest.fixture(_cluster, name="cluster")
+module_cluster = pytest.fixture(_cluster, name="module_cluster", scope="module")

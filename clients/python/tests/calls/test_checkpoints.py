@@ -9,7 +9,6 @@ import pytest
 
 import mobula
 from mobula import exceptions
-from mobula.cluster_utils import Cluster
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -98,19 +97,15 @@ def test_half_of_the_hooks_is_refused():
 
 
 @pytest.mark.short_lease
-def test_the_state_survives_the_loss_of_its_node():
+def test_the_state_survives_the_loss_of_its_node(cluster):
     mobula.shutdown()
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    try:
-        lost = cluster.add_node(num_cpus=1, resources={"far": 1})
-        mobula.init(address=cluster.address)
-        ledger = Ledger.options(resources={"far": 1}).remote(1_000_000)
-        assert [mobula.get(ledger.add.remote()) for _ in range(3)] == [1, 2, 3]
-        mobula.get(ledger.pid.remote())
-        cluster.add_node(num_cpus=1, resources={"far": 1})
-        cluster.remove_node(lost, allow_graceful=False)
-        # What was saved last may have been on its way when the node was lost, and then the state before counts.
-        assert 2 <= mobula.get(ledger.add.remote(), timeout=60) <= 4
-    finally:
-        mobula.shutdown()
-        cluster.shutdown()
+    cluster.add_node(num_cpus=1)
+    lost = cluster.add_node(num_cpus=1, resources={"far": 1})
+    mobula.init(address=cluster.address)
+    ledger = Ledger.options(resources={"far": 1}).remote(1_000_000)
+    assert [mobula.get(ledger.add.remote()) for _ in range(3)] == [1, 2, 3]
+    mobula.get(ledger.pid.remote())
+    cluster.add_node(num_cpus=1, resources={"far": 1})
+    cluster.remove_node(lost, allow_graceful=False)
+    # What was saved last may have been on its way when the node was lost, and then the state before counts.
+    assert 2 <= mobula.get(ledger.add.remote(), timeout=60) <= 4

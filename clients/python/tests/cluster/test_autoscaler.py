@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from support.autoscaler import Scaled, members, scaled_cluster
+from support.clusters import empty_cluster
 from support.eventually import eventually
 
 import mobula
@@ -32,8 +33,8 @@ groups:
 
 
 @pytest.fixture
-def scaled(binary: str, tmp_path: Path) -> Iterator[Scaled]:
-    with scaled_cluster(binary, tmp_path, CONFIG) as made:
+def scaled(cluster: Cluster, tmp_path: Path) -> Iterator[Scaled]:
+    with scaled_cluster(cluster, tmp_path, CONFIG) as made:
         yield made
 
 
@@ -87,14 +88,11 @@ def test_the_cluster_follows_its_demand_across_a_crash_of_the_autoscaler(scaled:
     second.terminate()
     assert second.wait(120) == 0
     eventually(lambda: scaled.status().get("state") == "stopped", "the status says that it has stopped")
-    foreign = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        assert foreign.head_node is not None
-        assert "has instances of cluster" in Scaled(foreign.head_node.directory, scaled.config).run("autoscale", "--config", scaled.config, status=1)
+    with empty_cluster() as foreign:
+        head = foreign.add_node(num_cpus=0)
+        assert "has instances of cluster" in Scaled(head.directory, scaled.config).run("autoscale", "--config", scaled.config, status=1)
         assert mobula.get(actor.node.remote(), timeout=120) == home
         mobula.kill(actor)
-    finally:
-        foreign.shutdown()
     assert "because all nodes are being removed" in scaled.run("autoscale", "--config", scaled.config, "--remove-nodes")
     assert scaled.instances() == []
     assert not list(Path(scaled.head).glob("mobula-*"))

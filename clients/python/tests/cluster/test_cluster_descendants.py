@@ -7,7 +7,6 @@ from conformance.waiting import alive
 from support.eventually import SECONDS, eventually
 
 import mobula
-from mobula.cluster_utils import Cluster
 from mobula.exceptions import ActorDiedError
 from mobula.util import placement_group
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
@@ -16,12 +15,10 @@ NODES = ("head", "second", "third")
 
 
 @pytest.fixture
-def cluster(binary):
-    made = Cluster()
-    made.named = {name: made.add_node(num_cpus=2, resources={name: 10}) for name in NODES}
-    made.connect(namespace="kept")
-    yield made
-    made.shutdown()
+def cluster(cluster):
+    cluster.named = {name: cluster.add_node(num_cpus=2, resources={name: 10}) for name in NODES}
+    cluster.connect(namespace="kept")
+    return cluster
 
 
 @mobula.remote(num_cpus=0, max_retries=0)

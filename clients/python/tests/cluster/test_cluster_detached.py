@@ -7,7 +7,6 @@ import pytest
 
 import mobula
 from mobula import exceptions
-from mobula.cluster_utils import Cluster
 from mobula.util import get_placement_group, placement_group, placement_group_table, remove_placement_group
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
@@ -39,10 +38,9 @@ def add(actor):
 
 
 @pytest.fixture
-def cluster(binary):
-    made = Cluster(initialize_head=True)
-    yield made
-    made.shutdown()
+def cluster(cluster):
+    cluster.add_node()
+    return cluster
 
 
 @pytest.mark.parametrize("graceful", [False, True])

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -18,11 +17,10 @@ from mobula.util import state
 
 
 @pytest.fixture
-def cluster(binary: str) -> Iterator[Cluster]:
-    made = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    mobula.init(made.address, log_to_driver=False)
-    yield made
-    made.shutdown()
+def cluster(cluster: Cluster) -> Cluster:
+    cluster.add_node(num_cpus=1)
+    mobula.init(cluster.address, log_to_driver=False)
+    return cluster
 
 
 def drain(cluster: Cluster, node: ClusterNode, *flags: str) -> subprocess.CompletedProcess[str]:

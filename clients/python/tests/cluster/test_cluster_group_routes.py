@@ -3,7 +3,6 @@
 import pytest
 
 import mobula
-from mobula.cluster_utils import Cluster
 from mobula.util import placement_group, remove_placement_group
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy as InGroup
 
@@ -20,14 +19,11 @@ class Member:
 
 
 @pytest.fixture(scope="module")
-def workers(binary):
-    cluster = Cluster()
+def workers(module_cluster):
     for zone in ZONES:
-        cluster.add_node(num_cpus=1, labels={"zone": zone})
-    cluster.connect()
-    yield {zone: Member.options(num_cpus=0, label_selector={"zone": zone}).remote() for zone in ZONES}
-    mobula.shutdown()
-    cluster.shutdown()
+        module_cluster.add_node(num_cpus=1, labels={"zone": zone})
+    module_cluster.connect()
+    return {zone: Member.options(num_cpus=0, label_selector={"zone": zone}).remote() for zone in ZONES}
 
 
 def get(refs):

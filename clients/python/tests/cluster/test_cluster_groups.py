@@ -10,7 +10,6 @@ from support.eventually import eventually
 import mobula
 from mobula import exceptions
 from mobula._session.process import session
-from mobula.cluster_utils import Cluster
 from mobula.util import placement_group, placement_group_table, remove_placement_group
 from mobula.util.placement_group import PlacementGroup
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy as InGroup
@@ -75,12 +74,10 @@ class Member:
 
 
 @pytest.fixture(scope="module")
-def cluster(binary):
-    made = Cluster(initialize_head=True, head_node_args={"num_cpus": 1, "labels": {"zone": "head"}})
-    made.connect()
-    yield made
-    mobula.shutdown()
-    made.shutdown()
+def cluster(module_cluster):
+    module_cluster.add_node(num_cpus=1, labels={"zone": "head"})
+    module_cluster.connect()
+    return module_cluster
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,11 +17,9 @@ ON_THIRD = {"num_cpus": 0, "resources": {"third": 1}}
 
 
 @pytest.fixture
-def cluster(binary: str) -> Iterator[Cluster]:
-    made = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    yield made
-    mobula.shutdown()
-    made.shutdown()
+def cluster(cluster: Cluster) -> Cluster:
+    cluster.add_node(num_cpus=0)
+    return cluster
 
 
 @mobula.remote(**ON_THIRD)

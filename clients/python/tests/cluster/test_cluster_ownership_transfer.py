@@ -8,7 +8,6 @@ import pytest
 
 import mobula
 from mobula import exceptions
-from mobula.cluster_utils import Cluster
 from mobula.util import state
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
@@ -48,10 +47,11 @@ class Keeper:
 
 
 @pytest.fixture(scope="module")
-def lose(binary):
+def lose(module_cluster):
     """Kills the far node, and starts another in its place."""
-    cluster = Cluster(initialize_head=True, connect=True, head_node_args={"num_cpus": 1})
-    nodes = [cluster.add_node(resources={"far": 1})]
+    module_cluster.add_node(num_cpus=1)
+    module_cluster.connect()
+    nodes = [module_cluster.add_node(resources={"far": 1})]
 
     def replace(graceful=False, meanwhile=None):
         try:
@@ -59,11 +59,10 @@ def lose(binary):
                 os.kill(nodes[0]._node.pid, signal.SIGKILL)
                 meanwhile()
         finally:
-            cluster.remove_node(nodes.pop(), allow_graceful=graceful)
-            nodes.append(cluster.add_node(resources={"far": 1}))
+            module_cluster.remove_node(nodes.pop(), allow_graceful=graceful)
+            nodes.append(module_cluster.add_node(resources={"far": 1}))
 
-    yield replace
-    cluster.shutdown()
+    return replace
 
 
 def chain(length):

@@ -8,7 +8,6 @@ import pytest
 from support.nodes import nodes
 
 import mobula
-from mobula.cluster_utils import Cluster
 from mobula.util import get_placement_group, placement_group, remove_placement_group
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
@@ -50,10 +49,9 @@ def call(name, method):
 
 
 @pytest.fixture
-def cluster(binary):
-    made = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    yield made
-    made.shutdown()
+def cluster(cluster):
+    cluster.add_node(num_cpus=1)
+    return cluster
 
 
 @pytest.fixture

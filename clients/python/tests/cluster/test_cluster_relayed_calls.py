@@ -9,7 +9,6 @@ import pytest
 from support.eventually import eventually
 
 import mobula
-from mobula.cluster_utils import Cluster
 from mobula.util import state
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
@@ -49,13 +48,6 @@ def define():
                 return "restarted"
 
     return Journal, call_until_restart
-
-
-@pytest.fixture
-def cluster(binary):
-    made = Cluster()
-    yield made
-    made.shutdown()
 
 
 def start(cluster, names, next_host):

@@ -6,7 +6,6 @@ import pytest
 from support.eventually import eventually
 
 import mobula
-from mobula.cluster_utils import Cluster
 from mobula.exceptions import ObjectLostError, ObjectReconstructionFailedMaxAttemptsExceededError, RayActorError, TaskCancelledError
 from mobula.util import state
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
@@ -127,10 +126,8 @@ class Scenario:
 
 
 @pytest.fixture
-def scenario(binary, tmp_path):
-    cluster = Cluster()
-    yield Scenario(cluster, tmp_path)
-    cluster.shutdown()
+def scenario(cluster, tmp_path):
+    return Scenario(cluster, tmp_path)
 
 
 def get(ref):

@@ -9,26 +9,23 @@ from mobula.cluster_utils import Cluster
 from mobula.util import state
 
 
-def test_an_actor_that_waits_goes_to_the_node_that_joins(binary: str) -> None:
+def test_an_actor_that_waits_goes_to_the_node_that_joins(cluster: Cluster) -> None:
     @mobula.remote(num_cpus=1)
     class Holder:
         def where(self) -> str:
             return mobula.get_runtime_context().get_node_id()
 
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        first = cluster.add_node(num_cpus=1)
-        mobula.init(cluster.address)
-        actors = [Holder.remote(), Holder.remote()]
-        places = [actor.where.remote() for actor in actors]
-        mobula.wait(places)
-        second = cluster.add_node(num_cpus=1)
-        assert set(mobula.get(places)) == {first.node_id, second.node_id}
-    finally:
-        cluster.shutdown()
+    cluster.add_node(num_cpus=0)
+    first = cluster.add_node(num_cpus=1)
+    mobula.init(cluster.address)
+    actors = [Holder.remote(), Holder.remote()]
+    places = [actor.where.remote() for actor in actors]
+    mobula.wait(places)
+    second = cluster.add_node(num_cpus=1)
+    assert set(mobula.get(places)) == {first.node_id, second.node_id}
 
 
-def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(binary: str) -> None:
+def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(cluster: Cluster) -> None:
     @mobula.remote
     def where() -> str:
         return mobula.get_runtime_context().get_node_id()
@@ -37,20 +34,17 @@ def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(binary: str
     class Holder:
         pass
 
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        first = cluster.add_node(num_cpus=1)
-        mobula.init(cluster.address)
-        assert mobula.get(where.remote()) == first.node_id
-        holder = Holder.remote()
-        mobula.get(holder.__ray_ready__.remote())
-        second = cluster.add_node(num_cpus=1)
-        assert mobula.get(where.remote(), timeout=60) == second.node_id
-    finally:
-        cluster.shutdown()
+    cluster.add_node(num_cpus=0)
+    first = cluster.add_node(num_cpus=1)
+    mobula.init(cluster.address)
+    assert mobula.get(where.remote()) == first.node_id
+    holder = Holder.remote()
+    mobula.get(holder.__ray_ready__.remote())
+    second = cluster.add_node(num_cpus=1)
+    assert mobula.get(where.remote(), timeout=60) == second.node_id
 
 
-def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(binary: str) -> None:
+def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(cluster: Cluster) -> None:
     class Holder:
         def where(self) -> str:
             return mobula.get_runtime_context().get_node_id()
@@ -59,43 +53,37 @@ def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(binary: str) ->
             return mobula.get(other.where.remote())
 
     spread = mobula.remote(num_cpus=1, scheduling_strategy="SPREAD")
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        nodes = {cluster.add_node(num_cpus=1).node_id for _ in range(2)}
-        mobula.init(cluster.address)
-        # Each scheduling class is handled separately, so all are forwarded to the first node.
-        a, b = (spread(type(name, (Holder,), {})).remote() for name in "AB")
-        at_a, at_b = mobula.get([a.where.remote(), b.where.remote()])
-        assert {at_a, at_b} == nodes
-        assert [mobula.get(a.ask.remote(b)), mobula.get(b.ask.remote(a))] == [at_b, at_a]
-        assert "DEAD" not in [actor.state for actor in state.list_actors()]
+    cluster.add_node(num_cpus=0)
+    nodes = {cluster.add_node(num_cpus=1).node_id for _ in range(2)}
+    mobula.init(cluster.address)
+    # Each scheduling class is handled separately, so all are forwarded to the first node.
+    a, b = (spread(type(name, (Holder,), {})).remote() for name in "AB")
+    at_a, at_b = mobula.get([a.where.remote(), b.where.remote()])
+    assert {at_a, at_b} == nodes
+    assert [mobula.get(a.ask.remote(b)), mobula.get(b.ask.remote(a))] == [at_b, at_a]
+    assert "DEAD" not in [actor.state for actor in state.list_actors()]
 
-        c = spread(type("C", (Holder,), {})).remote()
-        where = mobula.remote(num_cpus=0.5, scheduling_strategy="SPREAD")(lambda: mobula.get_runtime_context().get_node_id())
-        waiting = [where.remote() for _ in range(6)]
-        small = cluster.add_node(num_cpus=0.5)
-        assert set(mobula.get(waiting)) == {small.node_id}
-        mobula.kill(a)
-        assert mobula.get(c.where.remote()) == at_a  # first, or it might take the CPU that b releases while it asks
-        assert mobula.get(b.ask.remote(c)) == at_a
-    finally:
-        cluster.shutdown()
+    c = spread(type("C", (Holder,), {})).remote()
+    where = mobula.remote(num_cpus=0.5, scheduling_strategy="SPREAD")(lambda: mobula.get_runtime_context().get_node_id())
+    waiting = [where.remote() for _ in range(6)]
+    small = cluster.add_node(num_cpus=0.5)
+    assert set(mobula.get(waiting)) == {small.node_id}
+    mobula.kill(a)
+    assert mobula.get(c.where.remote()) == at_a  # first, or it might take the CPU that b releases while it asks
+    assert mobula.get(b.ask.remote(c)) == at_a
 
 
-def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(binary: str) -> None:
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        mobula.init(cluster.address)
-        gate = mobula.remote(num_cpus=0)(lambda: None).remote()  # makes all tasks start to wait at the same moment
-        refs = [mobula.remote(resources={f"r{i}": 1})(lambda _: "ran").remote(gate) for i in range(3)]
-        mobula.get(gate)
-        cluster.add_node(num_cpus=1, resources={"r1": 1})
-        assert mobula.get(refs[1]) == "ran"
-    finally:
-        cluster.shutdown()
+def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(cluster: Cluster) -> None:
+    cluster.add_node(num_cpus=0)
+    mobula.init(cluster.address)
+    gate = mobula.remote(num_cpus=0)(lambda: None).remote()  # makes all tasks start to wait at the same moment
+    refs = [mobula.remote(resources={f"r{i}": 1})(lambda _: "ran").remote(gate) for i in range(3)]
+    mobula.get(gate)
+    cluster.add_node(num_cpus=1, resources={"r1": 1})
+    assert mobula.get(refs[1]) == "ran"
 
 
-def test_long_tasks_that_follow_short_ones_use_every_node(binary: str, tmp_path: Path) -> None:
+def test_long_tasks_that_follow_short_ones_use_every_node(cluster: Cluster, tmp_path: Path) -> None:
     cpus = 4
 
     @mobula.remote(max_retries=0)
@@ -107,15 +95,12 @@ def test_long_tasks_that_follow_short_ones_use_every_node(binary: str, tmp_path:
         eventually(lambda: len(list(folder.iterdir())) >= cpus, "the other tasks")
         return len(list(folder.iterdir())) == cpus
 
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        cluster.add_node(num_cpus=cpus // 2)
-        mobula.init(cluster.address)
-        mobula.get([meet.remote(None, "") for _ in range(100)])  # The node now expects short tasks, and accepts many.
-        folder = tmp_path / "running"
-        folder.mkdir()
-        refs = [meet.remote(folder, str(i)) for i in range(cpus)]
-        cluster.add_node(num_cpus=cpus // 2)
-        assert mobula.get(refs) == [True] * cpus
-    finally:
-        cluster.shutdown()
+    cluster.add_node(num_cpus=0)
+    cluster.add_node(num_cpus=cpus // 2)
+    mobula.init(cluster.address)
+    mobula.get([meet.remote(None, "") for _ in range(100)])  # The node now expects short tasks, and accepts many.
+    folder = tmp_path / "running"
+    folder.mkdir()
+    refs = [meet.remote(folder, str(i)) for i in range(cpus)]
+    cluster.add_node(num_cpus=cpus // 2)
+    assert mobula.get(refs) == [True] * cpus

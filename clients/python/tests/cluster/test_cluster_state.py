@@ -6,7 +6,6 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Iterator
 
 import pytest
 from support.eventually import eventually
@@ -19,13 +18,12 @@ from mobula.util.placement_group import placement_group, remove_placement_group
 
 
 @pytest.fixture(scope="module")
-def nodes(binary: str) -> Iterator[tuple[ClusterNode, ClusterNode]]:
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    far = cluster.add_node(num_cpus=1, resources={"far": 2})
-    mobula.init(cluster.address, log_to_driver=False)
-    assert cluster.head_node is not None
-    yield cluster.head_node, far
-    cluster.shutdown()
+def nodes(module_cluster: Cluster) -> tuple[ClusterNode, ClusterNode]:
+    module_cluster.add_node(num_cpus=1)
+    far = module_cluster.add_node(num_cpus=1, resources={"far": 2})
+    mobula.init(module_cluster.address, log_to_driver=False)
+    assert module_cluster.head_node is not None
+    return module_cluster.head_node, far
 
 
 @mobula.remote(num_cpus=0)

@@ -7,11 +7,10 @@ import pytest
 from support.eventually import eventually
 
 import mobula
-from mobula.cluster_utils import Cluster
 from mobula.exceptions import TimeLimitExceededError
 
 
-def test_limits_and_stops_hold_on_other_nodes_and_after_their_loss(binary, tmp_path):
+def test_limits_and_stops_hold_on_other_nodes_and_after_their_loss(cluster, tmp_path):
     far = {"num_cpus": 0, "resources": {"far": 0.1}}
 
     @mobula.remote(**far)
@@ -35,25 +34,21 @@ def test_limits_and_stops_hold_on_other_nodes_and_after_their_loss(binary, tmp_p
         hangs = mobula.remote(lambda: time.sleep(600))
         return [hangs.options(time_limit=0.01, resources={"later": 1}).remote()]
 
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    try:
-        lost = cluster.add_node(num_cpus=1, resources={"far": 1})
-        mobula.init(address=cluster.address)
-        (item,) = itertools.islice(endless.remote(), 1)
-        eventually((tmp_path / "stopped").exists)
-        result = hangs_once_after_the_loss.remote()
-        assert mobula.wait([result], timeout=60, fetch_local=False)[0]
-        (transferred,) = mobula.get(owner.remote(), timeout=60)
-        (tmp_path / "stopped").unlink()
-        (tmp_path / "hang").touch()
-        cluster.remove_node(lost, allow_graceful=False)
-        cluster.add_node(num_cpus=1, resources={"far": 1, "later": 1})
+    cluster.add_node(num_cpus=1)
+    lost = cluster.add_node(num_cpus=1, resources={"far": 1})
+    mobula.init(address=cluster.address)
+    (item,) = itertools.islice(endless.remote(), 1)
+    eventually((tmp_path / "stopped").exists)
+    result = hangs_once_after_the_loss.remote()
+    assert mobula.wait([result], timeout=60, fetch_local=False)[0]
+    (transferred,) = mobula.get(owner.remote(), timeout=60)
+    (tmp_path / "stopped").unlink()
+    (tmp_path / "hang").touch()
+    cluster.remove_node(lost, allow_graceful=False)
+    cluster.add_node(num_cpus=1, resources={"far": 1, "later": 1})
 
-        assert mobula.get([item, result], timeout=60) == [bytes(200_000)] * 2
-        assert not (tmp_path / "hang").exists()
-        eventually((tmp_path / "stopped").exists)
-        with pytest.raises(TimeLimitExceededError):
-            mobula.get(transferred, timeout=60)
-    finally:
-        mobula.shutdown()
-        cluster.shutdown()
+    assert mobula.get([item, result], timeout=60) == [bytes(200_000)] * 2
+    assert not (tmp_path / "hang").exists()
+    eventually((tmp_path / "stopped").exists)
+    with pytest.raises(TimeLimitExceededError):
+        mobula.get(transferred, timeout=60)

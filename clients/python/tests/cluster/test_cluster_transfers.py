@@ -16,29 +16,26 @@ from mobula.cluster_utils import Cluster
 from mobula.ray.experimental import get_object_locations
 
 
-def test_a_value_larger_than_the_heads_store_travels_and_its_copies_are_listed(binary: str) -> None:
+def test_a_value_larger_than_the_heads_store_travels_and_its_copies_are_listed(cluster: Cluster) -> None:
     size = 12 << 20
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0, "object_store_memory": 8 << 20})
-    try:
-        for name in ("maker", "reader"):
-            cluster.add_node(num_cpus=1, resources={name: 1}, object_store_memory=64 << 20)
-        mobula.init(cluster.address)
-        ids = {name: node["NodeID"] for node in mobula.nodes() for name in node["Resources"]}
+    cluster.add_node(num_cpus=0, object_store_memory=8 << 20)
+    for name in ("maker", "reader"):
+        cluster.add_node(num_cpus=1, resources={name: 1}, object_store_memory=64 << 20)
+    mobula.init(cluster.address)
+    ids = {name: node["NodeID"] for node in mobula.nodes() for name in node["Resources"]}
 
-        @mobula.remote(resources={"maker": 1})
-        def make() -> bytes:
-            return bytes(size)
+    @mobula.remote(resources={"maker": 1})
+    def make() -> bytes:
+        return bytes(size)
 
-        @mobula.remote(resources={"reader": 1})
-        def read(value: bytes, refs: list[Any]) -> tuple[int, list[str]]:
-            return len(value), get_object_locations(refs)[refs[0]]["node_ids"]
+    @mobula.remote(resources={"reader": 1})
+    def read(value: bytes, refs: list[Any]) -> tuple[int, list[str]]:
+        return len(value), get_object_locations(refs)[refs[0]]["node_ids"]
 
-        ref = make.remote()
-        mobula.wait([ref], fetch_local=False)
-        assert get_object_locations([ref])[ref]["node_ids"] == [ids["maker"]]
-        assert mobula.get(read.remote(ref, [ref])) == (size, sorted([ids["maker"], ids["reader"]]))
-    finally:
-        cluster.shutdown()
+    ref = make.remote()
+    mobula.wait([ref], fetch_local=False)
+    assert get_object_locations([ref])[ref]["node_ids"] == [ids["maker"]]
+    assert mobula.get(read.remote(ref, [ref])) == (size, sorted([ids["maker"], ids["reader"]]))
 
 
 @pytest.mark.parametrize("sent", [b"with the task", b""])

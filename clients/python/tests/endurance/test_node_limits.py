@@ -76,19 +76,14 @@ def test_small_values_above_the_budget_spill_and_leave_the_driver(kind: str, mon
     assert sum(ref._session.has_value(ref._id) for ref in refs) < 150
 
 
-def test_small_values_above_the_budget_travel_between_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_small_values_above_the_budget_travel_between_nodes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_JOB_BYTES", "1MiB")
-    cluster = Cluster()
-    try:
-        cluster.add_node(num_cpus=0, object_store_memory=8 << 20)
-        cluster.add_node(num_cpus=1, object_store_memory=8 << 20)
-        mobula.init(address=cluster.address)
-        for kind in KINDS:
-            check(keep(kind, 200))
-        check(mobula.get(mobula.remote(keep).remote("puts", 200)))
-    finally:
-        mobula.shutdown()
-        cluster.shutdown()
+    cluster.add_node(num_cpus=0, object_store_memory=8 << 20)
+    cluster.add_node(num_cpus=1, object_store_memory=8 << 20)
+    mobula.init(address=cluster.address)
+    for kind in KINDS:
+        check(keep(kind, 200))
+    check(mobula.get(mobula.remote(keep).remote("puts", 200)))
 
 
 def test_a_wait_for_the_worker_limit_prints_its_flag(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:

@@ -6,7 +6,7 @@ import json
 import math
 import subprocess
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -24,19 +24,18 @@ Latest = Callable[[str, str], dict[str, Any]]
 
 
 @pytest.fixture(scope="module")
-def latest(binary: str) -> Iterator[Latest]:
+def latest(module_cluster: Cluster, binary: str) -> Latest:
     """Gives a function that waits until the newest document of a library has a state, and returns it."""
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2})
-    mobula.init(cluster.address, log_to_driver=False)
-    assert cluster.head_node is not None
-    command = [binary, "list", "libraries", "--json", "--address", cluster.head_node.directory]
+    module_cluster.add_node(num_cpus=2)
+    mobula.init(module_cluster.address, log_to_driver=False)
+    assert module_cluster.head_node is not None
+    command = [binary, "list", "libraries", "--json", "--address", module_cluster.head_node.directory]
 
     def newest(library: str, state: str) -> dict[str, Any]:
         rows = [row["status"] for row in json.loads(subprocess.check_output(command))["libraries"] if row["library"] == library]
         return rows[0] if rows and rows[0]["state"] == state else {}
 
-    yield lambda library, state: eventually(lambda: newest(library, state))
-    cluster.shutdown()
+    return lambda library, state: eventually(lambda: newest(library, state))
 
 
 def test_data_tells_rows_by_operator_and_a_failure(latest: Latest) -> None:

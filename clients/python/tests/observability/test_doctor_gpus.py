@@ -6,7 +6,6 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -34,11 +33,10 @@ def full(shape, value, device):
 
 
 @pytest.fixture(scope="module")
-def cluster(binary: str) -> Iterator[None]:
-    nodes = Cluster(initialize_head=True, connect=True, head_node_args={"num_gpus": 2, "env_vars": {"MACHINE": "a"}})
-    nodes.add_node(num_gpus=1, env_vars={"MACHINE": "b"})
-    yield
-    nodes.shutdown()
+def cluster(module_cluster: Cluster) -> None:
+    module_cluster.add_node(num_gpus=2, env_vars={"MACHINE": "a"})
+    module_cluster.connect()
+    module_cluster.add_node(num_gpus=1, env_vars={"MACHINE": "b"})
 
 
 def await_free(gpus: int) -> None:

@@ -60,13 +60,12 @@ class Commands:
 
 
 @pytest.fixture(scope="module")
-def cli(binary: str) -> Iterator[Commands]:
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    far = cluster.add_node(num_cpus=1, resources={"far": 1})
-    mobula.init(cluster.address, log_to_driver=False)
-    assert cluster.head_node is not None
-    yield Commands(cluster.head_node.directory, far.directory)
-    cluster.shutdown()
+def cli(module_cluster: Cluster) -> Commands:
+    module_cluster.add_node(num_cpus=1)
+    far = module_cluster.add_node(num_cpus=1, resources={"far": 1})
+    mobula.init(module_cluster.address, log_to_driver=False)
+    assert module_cluster.head_node is not None
+    return Commands(module_cluster.head_node.directory, far.directory)
 
 
 def job() -> str:

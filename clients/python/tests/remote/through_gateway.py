@@ -15,15 +15,17 @@ from not_remote import NOT_REMOTE
 from mobula._session.process import process
 
 _HERE = Path(__file__).parent
-_remote_tests: set[str] = set()
-_sessions_before = 0
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--network", default="", help="the command of a proxy that cuts and delays the connection, without its -target")
+    parser.addoption("--not-remote", action="store_true", help="redirect nothing, and run only the tests that the remote run leaves out")
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("not_remote"):
+        return
+    config.pluginmanager.register(_Counter())
     record = tempfile.NamedTemporaryFile(prefix="mobula-record-")
     config.add_cleanup(record.close)
     os.environ.update({redirect.NETWORK: config.getoption("network"), redirect.RECORD: record.name, "MOBULA_PYTHON": sys.executable})
@@ -37,24 +39,37 @@ def _is_listed(name: str) -> bool:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     listed = {item for item in items if _is_listed(item.nodeid.partition("::")[0]) or _is_listed(item.nodeid.partition("[")[0])}
-    config.hook.pytest_deselected(items=list(listed))
-    items[:] = [item for item in items if item not in listed]
+    left_out = listed
+    if config.getoption("not_remote"):
+        left_out = {item for item in items if item not in listed and not item.get_closest_marker("check")}
+    config.hook.pytest_deselected(items=list(left_out))
+    items[:] = [item for item in items if item not in left_out]
 
 
 def _recorded() -> list[str]:
     return Path(os.environ[redirect.RECORD]).read_text().split()
 
 
-def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    global _sessions_before
-    sessions = _recorded().count("session")
-    if report.when == "call" and report.passed and (sessions > _sessions_before or getattr(process.session, "gateway", "")):
-        _remote_tests.add(report.nodeid)
-    if report.when == "teardown":
-        _sessions_before = sessions
+class _Counter:
+    """Counts the tests that pass with a remote driver. The run fails if there is none, because the redirection then has no effect."""
 
+    def __init__(self) -> None:
+        self._remote_tests: set[str] = set()
+        self._sessions_before = 0
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    lines = _recorded()
-    cuts = sum(int(line) for line in lines if line.isdigit())
-    terminalreporter.write_line(f"{len(_remote_tests)} tests passed with a remote driver, in {lines.count('session')} sessions with {cuts} cuts")
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        sessions = _recorded().count("session")
+        if report.when == "call" and report.passed and (sessions > self._sessions_before or getattr(process.session, "gateway", "")):
+            self._remote_tests.add(report.nodeid)
+        if report.when == "teardown":
+            self._sessions_before = sessions
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if session.exitstatus == pytest.ExitCode.OK and not self._remote_tests and not session.config.getoption("collectonly"):
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        lines = _recorded()
+        cuts = sum(int(line) for line in lines if line.isdigit())
+        passed = len(self._remote_tests)
+        terminalreporter.write_line(f"{passed} tests passed with a remote driver, in {lines.count('session')} sessions with {cuts} cuts")

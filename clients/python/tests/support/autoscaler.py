@@ -41,11 +41,9 @@ class Scaled:
 
 
 @contextlib.contextmanager
-def scaled_cluster(binary: str, directory: Path, config: str) -> Iterator[Scaled]:
-    """Connects to a new head. The configuration has the placeholder ``{node_dir}``."""
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    assert cluster.head_node is not None
-    made = Scaled(cluster.head_node.directory, directory / "autoscaler.yaml")
+def scaled_cluster(cluster: Cluster, directory: Path, config: str) -> Iterator[Scaled]:
+    """Adds the head to an empty cluster, and connects to it. The configuration has the placeholder ``{node_dir}``."""
+    made = Scaled(cluster.add_node(num_cpus=0).directory, directory / "autoscaler.yaml")
     try:
         made.config.write_text(config.format(node_dir=made.head))  # That path is short enough for sockets.
         mobula.init(cluster.address, log_to_driver=False)
@@ -56,8 +54,7 @@ def scaled_cluster(binary: str, directory: Path, config: str) -> Iterator[Scaled
             process.wait()
         for instance in made.instances():
             directory = Path(instance["node_dir"], instance["name"])
-            subprocess.run([binary, "down", "--force", "--timeout", "30s", "--address", directory], capture_output=True, timeout=120)
-        cluster.shutdown()
+            subprocess.run([find_binary(), "down", "--force", "--timeout", "30s", "--address", directory], capture_output=True, timeout=120)
 
 
 def members() -> set[str]:

@@ -51,18 +51,14 @@ class Member:
 
 
 @pytest.fixture(scope="module")
-def members(binary: str) -> Iterator[list[Any]]:
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2, "resources": {"here": 2}})
-    try:
-        cluster.add_node(num_cpus=1, resources={"there": 1})
-        cluster.connect()
-        actors = [Member.options(resources={where: 1}).remote() for where in ("here", "there", "here")]
-        collective.create_collective_group(actors, 3, [0, 1, 2])
-        yield actors
-    finally:
-        collective.destroy_collective_group()
-        mobula.shutdown()
-        cluster.shutdown()
+def members(module_cluster: Cluster) -> Iterator[list[Any]]:
+    module_cluster.add_node(num_cpus=2, resources={"here": 2})
+    module_cluster.add_node(num_cpus=1, resources={"there": 1})
+    module_cluster.connect()
+    actors = [Member.options(resources={where: 1}).remote() for where in ("here", "there", "here")]
+    collective.create_collective_group(actors, 3, [0, 1, 2])
+    yield actors
+    collective.destroy_collective_group()
 
 
 @pytest.mark.parametrize(

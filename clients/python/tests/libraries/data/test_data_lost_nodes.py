@@ -8,7 +8,6 @@ import pytest
 
 import mobula
 from mobula import data
-from mobula.cluster_utils import Cluster
 from mobula.exceptions import ObjectLostError
 
 pytestmark = pytest.mark.timeout(360)
@@ -43,27 +42,24 @@ def plans(draws):
 
 
 @pytest.fixture(scope="module")
-def after_loss(binary, tmp_path_factory):
+def after_loss(module_cluster, tmp_path_factory):
     """Reads the first block of each dataset, removes the node that has all blocks, and reads on. Has the blocks or the error for each."""
     lost = tmp_path_factory.mktemp("node") / "lost"
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        other = cluster.add_node(num_cpus=8)  # if a run found few free CPUs, its tasks would reserve none and could run on the head
-        with mobula.init(address=cluster.address):
-            kept = {name: plan.materialize() for name, plan in plans(lambda: np.random.default_rng(int(lost.exists()))).items()}
-            assert all(dataset.num_blocks() > 1 for dataset in kept.values())
-            readers = {name: iter(dataset.iter_batches(batch_size=None, batch_format="pandas")) for name, dataset in kept.items()}
-            outcomes = {name: SimpleNamespace(blocks=[next(reader)], error=None) for name, reader in readers.items()}
-            lost.touch()
-            cluster.remove_node(other)
-            cluster.add_node(num_cpus=2)
-            for name, reader in readers.items():
-                try:
-                    outcomes[name].blocks += reader
-                except (data.RecomputationError, ObjectLostError) as error:
-                    outcomes[name].error = error
-    finally:
-        cluster.shutdown()
+    module_cluster.add_node(num_cpus=0)
+    other = module_cluster.add_node(num_cpus=8)  # if a run found few free CPUs, its tasks would reserve none and could run on the head
+    with mobula.init(address=module_cluster.address):
+        kept = {name: plan.materialize() for name, plan in plans(lambda: np.random.default_rng(int(lost.exists()))).items()}
+        assert all(dataset.num_blocks() > 1 for dataset in kept.values())
+        readers = {name: iter(dataset.iter_batches(batch_size=None, batch_format="pandas")) for name, dataset in kept.items()}
+        outcomes = {name: SimpleNamespace(blocks=[next(reader)], error=None) for name, reader in readers.items()}
+        lost.touch()
+        module_cluster.remove_node(other)
+        module_cluster.add_node(num_cpus=2)
+        for name, reader in readers.items():
+            try:
+                outcomes[name].blocks += reader
+            except (data.RecomputationError, ObjectLostError) as error:
+                outcomes[name].error = error
     return outcomes
 
 

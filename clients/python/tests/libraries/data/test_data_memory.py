@@ -10,7 +10,6 @@ import pytest
 
 import mobula
 from mobula import data
-from mobula.cluster_utils import Cluster
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 pytestmark = [pytest.mark.usefixtures("binary"), pytest.mark.timeout(360)]
@@ -51,47 +50,41 @@ def test_ten_stores_are_shuffled_and_sorted(small_store):
     assert np.array_equal(ends.to_pandas()["end"], np.arange(ROWS))
 
 
-def test_a_dataset_uses_another_node_and_runs_again_without_it():
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    try:
-        other = cluster.add_node(num_cpus=1)
-        with mobula.init(address=cluster.address):
+def test_a_dataset_uses_another_node_and_runs_again_without_it(cluster):
+    cluster.add_node(num_cpus=1)
+    other = cluster.add_node(num_cpus=1)
+    with mobula.init(address=cluster.address):
 
-            def mark(batch):
-                return {**batch, "node": [mobula.get_runtime_context().get_node_id()] * len(batch["id"])}
+        def mark(batch):
+            return {**batch, "node": [mobula.get_runtime_context().get_node_id()] * len(batch["id"])}
 
-            there = NodeAffinitySchedulingStrategy(other.node_id, soft=True)
-            plan = data.range(200_000).map_batches(mark, scheduling_strategy=there).sort("id", descending=True)
-            with_it = plan.to_pandas()
-            kept = data.range(200_000).map_batches(mark, scheduling_strategy=there).materialize()
-            cluster.remove_node(other)
-            assert list(kept.to_pandas()["id"]) == list(range(200_000))  # its blocks are made again
-            without = plan.to_pandas()
-        assert other.node_id in set(with_it["node"]) - set(without["node"])
-        assert list(with_it["id"]) == list(without["id"]) == list(range(200_000))[::-1]
-    finally:
-        cluster.shutdown()
+        there = NodeAffinitySchedulingStrategy(other.node_id, soft=True)
+        plan = data.range(200_000).map_batches(mark, scheduling_strategy=there).sort("id", descending=True)
+        with_it = plan.to_pandas()
+        kept = data.range(200_000).map_batches(mark, scheduling_strategy=there).materialize()
+        cluster.remove_node(other)
+        assert list(kept.to_pandas()["id"]) == list(range(200_000))  # its blocks are made again
+        without = plan.to_pandas()
+    assert other.node_id in set(with_it["node"]) - set(without["node"])
+    assert list(with_it["id"]) == list(without["id"]) == list(range(200_000))[::-1]
 
 
-def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(tmp_path):
+def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(cluster, tmp_path):
     def answer(sizes, row):
         return {**row, "text": "x" * sizes[(tmp_path / "lost").exists()]}
 
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    try:
-        other = cluster.add_node(num_cpus=1)
-        with mobula.init(address=cluster.address):
-            numbers, there = data.range(300, override_num_blocks=1), NodeAffinitySchedulingStrategy(other.node_id, soft=True)
-            numbers.context.target_max_block_size = 1 << 20
-            similar, smaller = (numbers.map(partial(answer, (10_000, size)), scheduling_strategy=there).materialize() for size in (11_000, 5000))
-            (tmp_path / "lost").touch()
-            cluster.remove_node(other)
-            rows = similar.take_all()
-            assert [row["id"] for row in rows] == list(range(300)) and len(rows[0]["text"]) == 11_000
-            with pytest.raises(RuntimeError, match="gave other rows when it ran again"):
-                smaller.take_all()
-    finally:
-        cluster.shutdown()
+    cluster.add_node(num_cpus=1)
+    other = cluster.add_node(num_cpus=1)
+    with mobula.init(address=cluster.address):
+        numbers, there = data.range(300, override_num_blocks=1), NodeAffinitySchedulingStrategy(other.node_id, soft=True)
+        numbers.context.target_max_block_size = 1 << 20
+        similar, smaller = (numbers.map(partial(answer, (10_000, size)), scheduling_strategy=there).materialize() for size in (11_000, 5000))
+        (tmp_path / "lost").touch()
+        cluster.remove_node(other)
+        rows = similar.take_all()
+        assert [row["id"] for row in rows] == list(range(300)) and len(rows[0]["text"]) == 11_000
+        with pytest.raises(RuntimeError, match="gave other rows when it ran again"):
+            smaller.take_all()
 
 
 def test_a_program_for_ray_runs_as_it_is(tmp_path):

@@ -2,12 +2,11 @@
 
 import mobula
 from mobula import data
-from mobula.cluster_utils import Cluster
 from mobula.data.datasource import BlockMetadata
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 
-def test_local_paths_and_undistributed_hooks_use_the_node_of_the_program(binary, tmp_path):
+def test_local_paths_and_undistributed_hooks_use_the_node_of_the_program(cluster, tmp_path):
     def node_id():
         return mobula.get_runtime_context().get_node_id()
 
@@ -25,16 +24,13 @@ def test_local_paths_and_undistributed_hooks_use_the_node_of_the_program(binary,
         def write_row_to_file(self, row, file):
             file.write(node_id().encode())
 
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
-    try:
-        elsewhere = {"scheduling_strategy": NodeAffinitySchedulingStrategy(cluster.add_node(num_cpus=1).node_id, soft=False)}
-        with mobula.init(address=cluster.address):
-            sink = Sink(f"local://{tmp_path}")
-            data.range(1).write_datasink(sink, **elsewhere)
-            assert not sink.supports_distributed_writes and [path.read_text() for path in tmp_path.iterdir()] == [node_id()]
-            assert data.read_datasource(Source(), **elsewhere).take_all() == [{"node": node_id()}]
-            assert data.read_datasource(Files(f"local://{tmp_path}"), **elsewhere).take_all() == [{"node": node_id()}]
-            assert data.read_datasource(Files(tmp_path), **elsewhere).take_all() != [{"node": node_id()}]
-            assert data.read_text(f"local://{tmp_path}")._plan.compute.options["scheduling_strategy"].node_id == node_id()
-    finally:
-        cluster.shutdown()
+    cluster.add_node(num_cpus=1)
+    elsewhere = {"scheduling_strategy": NodeAffinitySchedulingStrategy(cluster.add_node(num_cpus=1).node_id, soft=False)}
+    with mobula.init(address=cluster.address):
+        sink = Sink(f"local://{tmp_path}")
+        data.range(1).write_datasink(sink, **elsewhere)
+        assert not sink.supports_distributed_writes and [path.read_text() for path in tmp_path.iterdir()] == [node_id()]
+        assert data.read_datasource(Source(), **elsewhere).take_all() == [{"node": node_id()}]
+        assert data.read_datasource(Files(f"local://{tmp_path}"), **elsewhere).take_all() == [{"node": node_id()}]
+        assert data.read_datasource(Files(tmp_path), **elsewhere).take_all() != [{"node": node_id()}]
+        assert data.read_text(f"local://{tmp_path}")._plan.compute.options["scheduling_strategy"].node_id == node_id()

@@ -27,8 +27,8 @@ groups: [{{name: gpu, cpus: 1, gpus: 1, max: 2, flags: [--store-bytes=128MiB]}}]
 
 
 @pytest.fixture(scope="module")
-def scaled(binary, tmp_path_factory):
-    with scaled_cluster(binary, tmp_path_factory.mktemp("autoscaler"), CONFIG) as made:
+def scaled(module_cluster, tmp_path_factory):
+    with scaled_cluster(module_cluster, tmp_path_factory.mktemp("autoscaler"), CONFIG) as made:
         made.start()
         eventually(lambda: made.status().get("state") == "running", "the autoscaler runs")
         yield made

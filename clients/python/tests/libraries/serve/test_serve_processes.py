@@ -15,7 +15,6 @@ from support.eventually import eventually
 
 import mobula
 from mobula import serve
-from mobula.cluster_utils import Cluster
 from mobula.serve.exceptions import RayServeException
 from mobula.util import state
 
@@ -149,33 +148,29 @@ def test_requests_time_out_and_calls_end_with_the_session():
 
 
 @pytest.mark.short_lease
-def test_replicas_spread_over_nodes_and_move_when_one_is_lost():
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
-    try:
-        doomed = cluster.add_node(num_cpus=1)
-        cluster.add_node(num_cpus=1)
-        mobula.init(address=cluster.address)
-        cluster.wait_for_nodes()
-        url = serve.start("HeadOnly", {"port": 0}).root_url
+def test_replicas_spread_over_nodes_and_move_when_one_is_lost(cluster):
+    cluster.add_node(num_cpus=0)
+    doomed = cluster.add_node(num_cpus=1)
+    cluster.add_node(num_cpus=1)
+    mobula.init(address=cluster.address)
+    cluster.wait_for_nodes()
+    url = serve.start("HeadOnly", {"port": 0}).root_url
 
-        @serve.deployment(num_replicas=2)
-        async def where(request):
-            yield mobula.get_runtime_context().get_node_id()
-            for _ in range(40):
-                yield " "
-            yield await request.body()
+    @serve.deployment(num_replicas=2)
+    async def where(request):
+        yield mobula.get_runtime_context().get_node_id()
+        for _ in range(40):
+            yield " "
+        yield await request.body()
 
-        def nodes():
-            answers = [requests.post(url, data="x" * 200_000).text.split() for _ in range(8)]
-            return {node for node, *rest in answers if rest == ["x" * 200_000]}
+    def nodes():
+        answers = [requests.post(url, data="x" * 200_000).text.split() for _ in range(8)]
+        return {node for node, *rest in answers if rest == ["x" * 200_000]}
 
-        serve.run(where.bind())
-        before = nodes()
-        assert len(before) == 2
-        serve.run(where.bind())  # without room for a third replica
-        cluster.remove_node(doomed, allow_graceful=False)
-        cluster.add_node(num_cpus=1)
-        eventually(lambda: len(nodes() | before) == 3)
-    finally:
-        mobula.shutdown()
-        cluster.shutdown()
+    serve.run(where.bind())
+    before = nodes()
+    assert len(before) == 2
+    serve.run(where.bind())  # without room for a third replica
+    cluster.remove_node(doomed, allow_graceful=False)
+    cluster.add_node(num_cpus=1)
+    eventually(lambda: len(nodes() | before) == 3)

@@ -6,24 +6,19 @@ import pytest
 
 import mobula
 from mobula import train, tune
-from mobula.cluster_utils import Cluster
 from mobula.ray._common.test_utils import wait_for_condition
 from mobula.ray._private import state
 from mobula.train.torch import TorchTrainer, get_device
 
 
 @pytest.fixture
-def cluster(binary, monkeypatch):
+def cluster(cluster, monkeypatch):
     monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
-    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2, "num_gpus": 2})
-    try:
-        other = cluster.add_node(num_cpus=1, num_gpus=0)
-        cluster.connect()
-        wait_for_condition(lambda: mobula.available_resources().get("CPU") == 3, timeout=60)
-        yield cluster, other
-    finally:
-        mobula.shutdown()
-        cluster.shutdown()
+    cluster.add_node(num_cpus=2, num_gpus=2)
+    other = cluster.add_node(num_cpus=1, num_gpus=0)
+    cluster.connect()
+    wait_for_condition(lambda: mobula.available_resources().get("CPU") == 3, timeout=60)
+    return cluster, other
 
 
 @pytest.mark.short_lease
