@@ -6,10 +6,13 @@ import (
 	"errors"
 	"maps"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 // The README in this directory describes the samples. Package replica compares all their records; these tests run the binary on them.
@@ -50,13 +53,19 @@ func (n *node) hasTheSample() {
 	}
 }
 
+// unpack makes a stored directory the directory of a node.
+func (n *node) unpack(file string) {
+	n.t.Helper()
+	stored, err := zip.OpenReader(samples + file)
+	check(n.t, err)
+	check(n.t, errors.Join(os.CopyFS(n.Dir, stored), stored.Close(), os.Chmod(n.Dir, 0o700)))
+}
+
 // startOnSample starts a node on a copy of a stored directory, and checks that the node has kept its id.
 func startOnSample(t *testing.T, file, id string) *node {
 	t.Helper()
 	n := newNode(t, "up", "--dashboard-port=0")
-	stored, err := zip.OpenReader(samples + file)
-	check(t, err)
-	check(t, errors.Join(os.CopyFS(n.Dir, stored), stored.Close(), os.Chmod(n.Dir, 0o700)))
+	n.unpack(file)
 	if got := n.start().ID(); got != id {
 		t.Errorf("the node has the id %s, want %s", got, id)
 	}
@@ -84,4 +93,55 @@ func TestNodeStartsOnAStoredBackupOfFormat2(t *testing.T) {
 	n := newNode(t, "up")
 	must(t, "restore", samples+"format-2.backup", "--dir", n.Dir)
 	n.start().hasTheSample()
+}
+
+func TestStoredWorkOfVersion020Continues(t *testing.T) {
+	t.Parallel()
+	programs, err := filepath.Abs("../../.venv/bin")
+	check(t, err)
+	for name, fill := range map[string]func(*node){
+		"directory": func(n *node) { n.unpack("0.2.0.zip") },
+		"backup":    func(n *node) { must(n.t, "restore", samples+"0.2.0.backup", "--restart-detached", "--dir", n.Dir) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// The group needs the disk. The submission has waited for the printer.
+			n := newNode(t, "up", "--dashboard-port=0", "--cpus=2", "--resource=disk=1", "--resource=printer=1")
+			n.Host = "" // The sample's node had no port.
+			n.Env = []string{"MOBULA_PYTHON=", "PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH")}
+			fill(n)
+			n.start().runsTheWaitingSubmission()
+			t.Run("actors and placement group", func(t *testing.T) { useDetached(t, filepath.Join(programs, "python"), n.Dir) })
+		})
+	}
+}
+
+func (n *node) runsTheWaitingSubmission() {
+	n.t.Helper()
+	wait.UntilMet(n.t, func() string {
+		if out := must(n.t, "submission", "status", "nightly", n.at()); !strings.Contains(out, "SUCCEEDED") {
+			return out
+		}
+		return ""
+	})
+	if log, want := must(n.t, "submission", "logs", "nightly", n.at()), "the report of night is ready"; !strings.Contains(log, want) {
+		n.t.Errorf("the submission's log lacks %q:\n%s", want, log)
+	}
+}
+
+// useDetached calls the sample's actors, which restart with their first arguments, and runs a task in its placement group.
+func useDetached(t *testing.T, python, address string) {
+	t.Helper()
+	if _, err := os.Stat(python); err != nil {
+		t.Skipf("%s is missing: run make python", python)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitLimit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, python, "testdata/use_sample.py")
+	var stderr strings.Builder
+	cmd.Env, cmd.Stderr = append(os.Environ(), "MOBULA_ADDRESS="+address), &stderr
+	const want = "key: b'version 2'\nbundles: [['CPU'], ['disk']]\ntask: 8\nstock: 42\n"
+	if out, err := cmd.Output(); err != nil || string(out) != want {
+		t.Errorf("the program printed\n%s%s(%v), want\n%s", out, stderr.String(), err, want)
+	}
 }

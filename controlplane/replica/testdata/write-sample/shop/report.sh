@@ -1,0 +1,1 @@
+echo "the report of $STAGE is ready"
