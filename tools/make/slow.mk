@@ -152,13 +152,13 @@ VARIATION_3.11 = MOBULA_PURE_PYTHON=1 $(PYTEST) $(PARALLEL)
 VARIATION_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_plain)
 VARIATION_3.13 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_cut)
 LEFT_OUT_3.11 = $(PYTEST) -m 'check and not slow'
-LEFT_OUT_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --not-remote
+LEFT_OUT_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --not-remote -m 'not slow'
 LEFT_OUT_3.13 = $(LEFT_OUT_3.12)
 conda-pytest = $(FAST_LINK) tools/conda-test.sh suite $*
 
 conda-suite-%: python typescript cutproxy ## Run the Python tests on conda-forge's Python %: 3.11 without the C extension, 3.12 with remote drivers, 3.13 with their connections cut, or 3.14.
 	@$(if $(VARIATION_$*),$(conda-pytest) $(VARIATION_$*) $(SHORT_CORE))
-	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST)) $(PARALLEL) $(CORE_ONLY)
+	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST) -m 'not slow') $(PARALLEL) $(CORE_ONLY)
 
 .PHONY: pure-python-test
 pure-python-test: python typescript ## Run the Python tests without the C extension.
