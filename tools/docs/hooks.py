@@ -6,6 +6,7 @@ outside docs/, translate each link for the site, complete the navigation, and ge
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 import posixpath
@@ -71,6 +72,7 @@ class Links(Extension, Treeprocessor):
 
 
 def on_config(config: MkDocsConfig) -> None:
+    gc.set_threshold(200_000, 50, 100)  # Most objects live until the end, and the default collections take a fifth of the build's time.
     config.markdown_extensions.append(Links(config.extra["source_url"], config.extra["outside_pages"]))
 
 

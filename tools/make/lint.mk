@@ -34,7 +34,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@cd tools/release && ../../.venv/bin/mypy --strict .
 	@cd tools/stages && ../../.venv/bin/mypy --strict run.py stress.py
 	@cd tests/bench && ../../.venv/bin/mypy --strict runner
-	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.bin/mypy-image .
+	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.mypy_cache/image .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
 

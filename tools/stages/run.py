@@ -47,10 +47,11 @@ class Runner:
         setup = run_queue(Queue.SETUP)
         # Without a complete setup, two stages could install the same tool at the same time.
         at_a_time = 2 if setup and all(result.passed for result in setup) else 1
+        # The tests occupy one thread. When they have finished, that thread takes background stages too.
         with ThreadPoolExecutor(at_a_time) as pool:
             tests = pool.submit(lambda: run_queue(Queue.SUITES) + run_queue(Queue.PAIRS, at_a_time))
-            background = pool.submit(run_queue, Queue.BACKGROUND)
-        return setup + tests.result() + background.result()
+            background = pool.map(self._run_stage, [stage for stage in stages if stage.queue == Queue.BACKGROUND])
+        return setup + tests.result() + list(background)
 
     def _run_stage(self, stage: Stage) -> Result:
         records = self.records if stage.slow else None

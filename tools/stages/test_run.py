@@ -80,6 +80,12 @@ def test_the_background_runs_beside_the_suites_with_a_lower_priority():
     assert int(Path("niceness").read_text()) == min(os.nice(0) + 15, 19)
 
 
+def test_background_stages_run_together_once_the_suites_have_finished():
+    recipes = {"setup": "mkfifo pipe", "reader": "cat pipe", "writer": "test -e finished && echo >pipe", "suite": "touch finished"}
+    define(recipes, setup='minutes = 1, queue = "setup"', **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "background"'))
+    assert run() == dict.fromkeys(recipes, "passed")
+
+
 def test_pairs_run_together_after_the_suites():
     recipes = {"setup": "true", "reader": "cat pipe", "writer": "test -p pipe && echo >pipe", "suite": "mkfifo pipe"}
     define(recipes, setup='minutes = 1, queue = "setup"', **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "pairs"'))
