@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import importlib.util
 import os
@@ -16,7 +17,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 import pytest
-from support import launcher, nodes
+from support import extended, launcher, nodes
 
 if TYPE_CHECKING:
     from mobula.cluster_utils import Cluster
@@ -57,6 +58,7 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds")
     config.addinivalue_line("markers", "extended: takes seconds, and its feature has a quicker case: `make slow` runs it, with -m extended")
+    config.addinivalue_line("markers", "quick_cases(*ids): the other cases of this parametrized test have the mark extended")
     if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
         _configure_hypothesis()
 
@@ -72,6 +74,34 @@ def _configure_hypothesis() -> None:
     # Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this process has run before.
     assert hasattr(providers, "_get_local_constants")
     providers._get_local_constants = lambda: providers._local_constants
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Pauses the garbage collector, which would scan the imported modules again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Lets one process of a parallel run compile a test module, so that the other processes find its bytecode."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open() as source:
+        fcntl.flock(source, fcntl.LOCK_EX)
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    made = yield
+    if isinstance(made, list) and made:
+        extended.mark_other_cases(made)
+    return made
 
 
 @pytest.hookimpl(wrapper=True)

@@ -38,6 +38,7 @@ def work(begin: Callable[[list[Any]], Any], refs: list[Any], path: Path) -> None
         log.write(b"-")
 
 
+@pytest.mark.quick_cases("get", "wait")
 @pytest.mark.parametrize(
     "begin",
     [

@@ -80,6 +80,7 @@ def settled() -> int:
     return most
 
 
+@pytest.mark.quick_cases("task")
 @KINDS
 def test_a_producer_waits_for_its_slow_reader(kind: str) -> None:
     count = 40
@@ -100,6 +101,7 @@ def test_a_reader_that_keeps_all_items_gets_all(kind: str) -> None:
     assert [int(mobula.get(ref)[0]) for ref in refs] == list(range(count))
 
 
+@pytest.mark.quick_cases("async")
 @KINDS
 def test_a_stream_that_waits_can_be_cancelled(kind: str) -> None:
     stream, _actor = start(kind, 1000, _LARGE)

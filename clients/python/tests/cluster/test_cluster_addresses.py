@@ -62,6 +62,7 @@ def test_a_remote_driver_has_that_address_too(cluster: tuple[Node, Node]) -> Non
     assert subprocess.check_output([sys.executable, "-c", program], env=env, text=True, timeout=60).strip() == head.join_arguments()[1]
 
 
+@pytest.mark.extended
 def test_the_whole_environment_of_a_worker_is_valid_on_another_node(cluster: tuple[Node, Node]) -> None:
     head, member = cluster
     copied = on("head", lambda: dict(os.environ), env_vars={"FIRST": "1"}, py_executable=sys.executable)
@@ -114,6 +115,7 @@ def test_a_dashboard_on_all_addresses_has_the_host_of_its_node(tmp_path, flag: s
     assert dashboard.address(str(tmp_path)) == f"{host}:80"
 
 
+@pytest.mark.extended
 def test_the_variable_of_a_node_or_of_the_caller_raises_the_limit_of_listings(cluster: tuple[Node, Node], monkeypatch: pytest.MonkeyPatch) -> None:
     assert on("member", lambda: len(state.list_nodes(limit=20_000))) == 2
     for node in cluster:

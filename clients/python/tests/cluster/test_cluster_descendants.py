@@ -83,6 +83,7 @@ def exit_driver(cluster):
     mobula.init(cluster.address, namespace="kept")
 
 
+@pytest.mark.quick_cases("second third head")
 @pytest.mark.parametrize("path", ["second head head", "head second head", "second third head"])
 def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster, tmp_path, path):
     first, second, third = path.split()
@@ -99,6 +100,7 @@ def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster
     eventually(lambda: not any(map(alive, children + grandchildren)))
 
 
+@pytest.mark.quick_cases("third")
 @pytest.mark.parametrize("node", ["head", "third"])
 @pytest.mark.short_lease
 def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node):
@@ -120,6 +122,7 @@ def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_
     eventually(lambda: not any(map(alive, grandchildren + kept)))
 
 
+@pytest.mark.extended
 @pytest.mark.short_lease
 def test_the_placement_group_of_a_descendant_whose_owner_is_lost_is_removed(cluster):
     child = get(member("second", lifetime="detached").start_child.remote("head"))
@@ -131,6 +134,7 @@ def test_the_placement_group_of_a_descendant_whose_owner_is_lost_is_removed(clus
     assert placement_group([{"CPU": 2, "head": 1}]).wait(SECONDS)
 
 
+@pytest.mark.extended
 @pytest.mark.short_lease
 def test_a_descendant_that_is_in_use_survives_the_loss_of_its_owner_after_the_driver_exits(cluster):
     get(member("head", name="parent", lifetime="detached").pid.remote())
@@ -143,6 +147,7 @@ def test_a_descendant_that_is_in_use_survives_the_loss_of_its_owner_after_the_dr
     assert get(child.pid.remote()) == pid
 
 
+@pytest.mark.extended
 def test_a_call_from_another_node_does_not_keep_the_work_of_an_ordinary_actor(cluster, tmp_path):
     ordinary = member("head")
     pids = get(member("second", lifetime="detached").run.remote(lambda: start_work(ordinary, "head", tmp_path)))
@@ -151,6 +156,7 @@ def test_a_call_from_another_node_does_not_keep_the_work_of_an_ordinary_actor(cl
     eventually(lambda: not any(map(alive, pids)))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [None, "child"])
 @pytest.mark.short_lease
 def test_a_restartable_descendant_is_taken_over_from_its_lost_owner(cluster, name):
@@ -162,6 +168,7 @@ def test_a_restartable_descendant_is_taken_over_from_its_lost_owner(cluster, nam
     assert get(child.pid.remote()) != before
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("lifetime", [None, "detached"])
 @pytest.mark.short_lease
 def test_calls_fail_if_the_actor_of_a_returned_handle_is_lost_with_its_owner(cluster, lifetime):
@@ -173,6 +180,7 @@ def test_calls_fail_if_the_actor_of_a_returned_handle_is_lost_with_its_owner(clu
         get(child.pid.remote())
 
 
+@pytest.mark.extended
 def test_a_detached_child_outlives_a_job_that_has_ended_on_the_node_of_the_driver(cluster):
     parent = get(member("second").start_child.remote("second", name="parent", lifetime="detached"))
     pid = get(get(parent.start_child.remote("third", lifetime="detached")).pid.remote())

@@ -43,6 +43,7 @@ def cluster(cluster):
     return cluster
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("graceful", [False, True])
 @pytest.mark.short_lease
 def test_the_node_of_their_driver_is_lost(cluster, graceful):
@@ -93,6 +94,7 @@ def test_a_named_group_is_one_for_all_nodes(cluster):
     assert len(nodes_of(placement_group([{"CPU": 1}] * 3, name="all"))) == 3
 
 
+@pytest.mark.extended
 def test_a_group_that_a_task_has_made_at_another_node(cluster):
     far = cluster.add_node(resources={"far": 1})
     cluster.connect()
@@ -103,6 +105,7 @@ def test_a_group_that_a_task_has_made_at_another_node(cluster):
         nodes_of(group)
 
 
+@pytest.mark.extended
 def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(cluster):
     subprocess.run([sys.executable, "-c", DRIVER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60)
     cluster.connect(namespace="kept")

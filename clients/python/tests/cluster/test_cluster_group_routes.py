@@ -44,6 +44,7 @@ def create(workers):
         remove_placement_group(group)
 
 
+@pytest.mark.quick_cases("1-third")
 @pytest.mark.parametrize("owner", ["driver", "third"])
 @pytest.mark.parametrize("freed", range(3))
 def test_a_waiting_actor_gets_the_bundle_that_becomes_free(workers, create, owner, freed):
@@ -57,6 +58,7 @@ def test_a_waiting_actor_gets_the_bundle_that_becomes_free(workers, create, owne
     assert get(answer) == nodes[freed]
 
 
+@pytest.mark.quick_cases("task-bundles0-third", "actor-bundles1-driver")
 @pytest.mark.parametrize("owner", ["driver", "third"])
 @pytest.mark.parametrize(("kind", "bundles"), [("task", (0, 1, 2)), ("actor", (0, 1, 2)), ("actor", (-1, -1, -1))])
 def test_work_that_is_submitted_to_a_pending_group_runs_in_its_bundles(workers, create, owner, kind, bundles):

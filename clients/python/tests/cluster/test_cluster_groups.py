@@ -164,6 +164,7 @@ def test_work_from_a_full_bundle_uses_the_bundles_of_other_nodes(nodes, create):
     assert mobula.get(parent.start_child.remote(group), timeout=60) == nodes["b"].node_id
 
 
+@pytest.mark.quick_cases("a-b")
 @pytest.mark.parametrize(("driver", "submitter"), [("head", "head"), ("a", "a"), ("a", "b")])
 def test_another_job_uses_a_group_and_leaves_it_intact(nodes, create, driver, submitter):
     group = create([{"CPU": 1}] * 2, "a", "b", name="shared")
@@ -172,6 +173,7 @@ def test_another_job_uses_a_group_and_leaves_it_intact(nodes, create, driver, su
     assert mobula.get(where.options(scheduling_strategy=InGroup(group, 0)).remote(), timeout=60) == first
 
 
+@pytest.mark.extended
 def test_a_node_without_bundles_uses_all_bundles_of_another_jobs_group(nodes):
     with start_creator(nodes["a"], "", "head", "a") as creator:
         group = bytes.fromhex(creator.stdout.readline())

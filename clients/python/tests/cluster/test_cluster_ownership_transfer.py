@@ -72,6 +72,7 @@ def chain(length):
     return [ref]
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("graceful", [False, True])
 def test_a_chain_of_tasks_outlives_its_owner(lose, graceful):
     refs = get(far.remote(lambda: made(chain(5))))
@@ -81,6 +82,7 @@ def test_a_chain_of_tasks_outlives_its_owner(lose, graceful):
     assert get(refs) == [b"\5" * LARGE]
 
 
+@pytest.mark.extended
 def test_thousands_of_refs_outlive_their_owner(lose):
     refs = get(far.remote(lambda: [far.remote(abs, -i) for i in range(3000)]))
     # The listing waits until the node's lineage records are committed; refs wait at most one second.
@@ -122,6 +124,7 @@ def test_what_may_not_run_again_is_lost(lose):
         get(actor.times.remote(1))
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.filterwarnings("ignore:node .* did not answer")
 @pytest.mark.parametrize("graceful", [False, True])
 def test_an_actor_outlives_its_owner_with_its_name(lose, graceful):
@@ -141,6 +144,7 @@ def test_an_actor_is_found_by_its_name_while_it_is_taken_over(lose):
     assert get([handle.times.remote(2) for handle in handles]) == ["aa", "aa"]
 
 
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("ahead", [-1, 1])
 def test_items_outlive_their_stream(lose, ahead):
     @mobula.remote(**FAR, _generator_backpressure_num_objects=ahead)
@@ -167,6 +171,7 @@ def test_results_outlive_their_actor(lose):
     assert get(refs) == [b"a" * LARGE] * 3
 
 
+@pytest.mark.extended
 def test_losses_at_any_moment(lose):
     luck = random.Random(1)
     for _ in range(8):

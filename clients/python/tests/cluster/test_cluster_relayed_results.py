@@ -145,6 +145,7 @@ def cases():
         yield pytest.param(method, *route, read, marks=[] if quick else [pytest.mark.slow])
 
 
+@pytest.mark.quick_cases("stream-head-caller-during")
 @pytest.mark.parametrize(("method", "via", "next_host", "read"), list(cases()))
 def test_each_call_is_repeated_once_and_in_order(scenario, method, via, next_host, read):
     scenario.lose_results(method, via=via, next_host=next_host)

@@ -41,6 +41,7 @@ def test_every_kind_of_work_starts_beside_the_backlog_of_another_job(binary: str
             late(f"first_start({work})")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("kind", "state"), [("task", "short of CPU"), ("actor", "short of CPU"), ("group", "wait for running tasks")])
 def test_work_that_waits_for_its_turn_moves_to_a_node_that_joins(binary: str, tmp_path: Path, kind: str, state: str) -> None:
     gate = tmp_path / "gate"
@@ -54,6 +55,7 @@ def test_work_that_waits_for_its_turn_moves_to_a_node_that_joins(binary: str, tm
         started.result()
 
 
+@pytest.mark.quick_cases("one node")
 @pytest.mark.parametrize("cpus", [(1,), (0, 1)], ids=["one node", "behind a head"])
 def test_the_job_that_is_ahead_is_named(binary: str, tmp_path: Path, cpus: tuple[int, ...]) -> None:
     gate = tmp_path / "gate"

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 from support.eventually import eventually
 
 import mobula
@@ -25,6 +26,7 @@ def test_an_actor_that_waits_goes_to_the_node_that_joins(cluster: Cluster) -> No
     assert set(mobula.get(places)) == {first.node_id, second.node_id}
 
 
+@pytest.mark.extended
 def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(cluster: Cluster) -> None:
     @mobula.remote
     def where() -> str:
@@ -44,6 +46,7 @@ def test_a_task_is_not_forwarded_to_capacity_that_an_actor_has_taken(cluster: Cl
     assert mobula.get(where.remote(), timeout=60) == second.node_id
 
 
+@pytest.mark.extended
 def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(cluster: Cluster) -> None:
     class Holder:
         def where(self) -> str:
@@ -83,6 +86,7 @@ def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(clu
     assert mobula.get(refs[1]) == "ran"
 
 
+@pytest.mark.extended
 def test_long_tasks_that_follow_short_ones_use_every_node(cluster: Cluster, tmp_path: Path) -> None:
     cpus = 4
 

@@ -44,6 +44,7 @@ def test_a_node_without_the_drivers_interpreter_uses_its_own(head, tmp_path):
     assert said == [str(tmp_path / "env"), "True", "True", sys.prefix, "False", "False"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("lacking", ["deleted", "that of a node"])
 def test_a_job_without_a_directory_gets_a_scratch_directory(head, tmp_path, lacking):
     program = "mobula.init(); os.rmdir(os.getcwd());" if lacking == "deleted" else ""

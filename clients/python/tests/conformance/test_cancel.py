@@ -350,6 +350,7 @@ _CALLS = {
 }
 
 
+@pytest.mark.quick_cases("task", "asyncio")
 @pytest.mark.parametrize("kind", _CALLS)
 def test_cancelling_touches_no_other_call_at_whatever_moment_it_comes(kind):
     call = _CALLS[kind]()

@@ -208,6 +208,7 @@ def test_affinity(name, soft):
     assert ray.get(actor.node.remote(), timeout=60) == node_of(name)
 
 
+@pytest.mark.extended
 def test_affinity_to_a_node_that_is_gone(nodes):
     node = nodes.add_node(num_cpus=1)
     strategies = [NodeAffinitySchedulingStrategy(node.node_id, soft=soft) for soft in (False, True)]

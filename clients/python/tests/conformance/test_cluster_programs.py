@@ -74,6 +74,7 @@ def drivers(tmp_path, nodes):
         process.communicate()
 
 
+@pytest.mark.extended
 def test_a_thousand_calls_one_after_the_other():
     counter = Counter.options(**on("left")).remote()
     for i in range(1000):
@@ -406,6 +407,7 @@ def test_files_and_modules_of_the_program_are_at_all_nodes(drivers, tmp_path):
     assert out.splitlines() == ["of the directory|beside|lent|yes"] * 3, errors
 
 
+@pytest.mark.extended
 def test_a_detached_actor_outlives_its_program(drivers):
     make = """
         ray.init(sys.argv[1], namespace="kept", log_to_driver=False)
@@ -436,6 +438,7 @@ def test_a_detached_actor_outlives_its_program(drivers):
     eventually(lambda: not ray.util.list_named_actors(all_namespaces=True))
 
 
+@pytest.mark.extended
 def test_what_a_program_left_running_elsewhere_ends_when_it_is_interrupted(drivers, tmp_path):
     driver = drivers(
         """
@@ -491,6 +494,7 @@ def test_what_a_killed_program_left_running_elsewhere_ends(drivers, tmp_path):
     eventually(lambda: ray.available_resources().get("left", 0) > 0.8)
 
 
+@pytest.mark.extended
 def test_programs_share_the_nodes_at_once(drivers):
     text = """
         ray.init(sys.argv[1], log_to_driver=False)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 
 def test_a_second_driver_joins_and_finds_detached_actors(program):
     done = program("""
@@ -72,6 +74,7 @@ def test_a_second_driver_joins_and_finds_detached_actors(program):
     assert lines[-3:] == ["from the other", "own", "own is gone"], done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_many_processes_of_one_program_each_with_a_cluster(program):
     done = program("""
         import multiprocessing, ray

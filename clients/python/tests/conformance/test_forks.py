@@ -43,6 +43,7 @@ def test_terminating_a_helper_of_an_actor_runs_none_of_its_exit_handlers(tmp_pat
     assert ray.get(owner.terminate_helpers.remote(), timeout=60) == ([-15] * 6, True)
 
 
+@pytest.mark.quick_cases("fork")
 @pytest.mark.parametrize("start", ["fork", "spawn", "forkserver"])
 def test_pools_of_processes_work_in_tasks(start):
     @ray.remote(num_cpus=0)

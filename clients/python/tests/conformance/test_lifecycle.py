@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 
 def test_init_is_implied(program):
     done = program("""
@@ -19,6 +21,7 @@ def test_init_is_implied(program):
     assert done.returncode == 0
 
 
+@pytest.mark.extended
 def test_use_after_shutdown_starts_anew(program):
     done = program("""
         import ray
@@ -49,6 +52,7 @@ def test_ref_of_an_ended_session_is_not_one_of_the_next(program):
     assert done.stdout.splitlines()[-1].startswith("refused"), done.stderr
 
 
+@pytest.mark.extended
 def test_gpus_that_were_declared(program):
     done = program("""
         import os, ray
@@ -73,6 +77,7 @@ def test_gpus_that_were_declared(program):
     assert done.stdout.splitlines()[-1] == "end", done.stderr
 
 
+@pytest.mark.extended
 def test_threads_of_the_driver_and_exit_without_shutdown(program):
     done = program("""
         import threading, ray
@@ -137,6 +142,7 @@ def test_functions_of_the_main_program_and_of_a_module_beside_it(program, tmp_pa
     assert done.stdout.splitlines()[-2:] == ["7", "15"], done.stderr
 
 
+@pytest.mark.extended
 def test_working_directory_and_environment_are_the_drivers(program, tmp_path):
     done = program("""
         import os, ray

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 
 def test_prints_and_logs_of_workers_come_to_the_driver_with_a_prefix(program):
     done = program("""
@@ -60,6 +62,7 @@ def test_log_to_driver_can_be_switched_off(program):
     assert "unheard words" not in done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_repeated_lines_of_many_workers_are_shown_once(program):
     done = program("""
         import os, time, ray
@@ -84,6 +87,7 @@ def test_repeated_lines_of_many_workers_are_shown_once(program):
     assert 1 <= len(shown) <= 2 * windows, both
 
 
+@pytest.mark.extended
 def test_many_lines(program):
     done = program("""
         import os, time, ray
@@ -172,6 +176,7 @@ def test_errors_that_nobody_gets_are_told_of(program):
         assert words in done.stdout
 
 
+@pytest.mark.extended
 def test_errors_that_somebody_knows_of_are_not_told_of(program):
     done = program(
         _FAILING
@@ -203,6 +208,7 @@ def test_errors_that_somebody_knows_of_are_not_told_of(program):
     assert done.stdout.count("Unhandled error") == 1, done.stdout
 
 
+@pytest.mark.extended
 def test_telling_of_errors_that_nobody_gets_can_be_switched_off(program):
     done = program(
         _FAILING
@@ -218,6 +224,7 @@ def test_telling_of_errors_that_nobody_gets_can_be_switched_off(program):
     assert "Unhandled" not in done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_what_children_of_a_task_print_has_the_name_of_the_task(program):
     done = program("""
         import os, subprocess, sys, time, ray
@@ -247,6 +254,7 @@ def test_what_children_of_a_task_print_has_the_name_of_the_task(program):
     assert re.search(r"\(third pid=\d+\).*by the shell", both), both
 
 
+@pytest.mark.extended
 def test_a_file_that_a_task_prints_to_has_what_the_task_prints_alone(program):
     done = program("""
         import os, subprocess, tempfile, ray

@@ -145,6 +145,7 @@ def test_what_was_registered_before_init_still_has_a_session(program):
     assert (done.returncode, done.stdout.splitlines()) == (0, ["last line", "at the end True 1"])
 
 
+@pytest.mark.quick_cases("raises")
 @pytest.mark.parametrize(
     ("ending", "code", "err"),
     [

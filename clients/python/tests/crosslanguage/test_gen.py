@@ -93,6 +93,7 @@ def test_functions_without_annotations_get_what_came() -> None:
         assert fit(function, args, {}) == (args, {})  # type: ignore[arg-type]
 
 
+@pytest.mark.extended
 def test_generated_packages_call_python_with_keywords(binary: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     go = shutil.which("go")
     if go is None:

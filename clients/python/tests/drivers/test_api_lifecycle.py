@@ -57,6 +57,7 @@ def test_the_first_use_starts_a_node_that_ends_with_the_program(run) -> None:  #
     assert not os.path.exists(f"{PROC}/{pid}")
 
 
+@pytest.mark.extended
 def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         """
@@ -95,6 +96,7 @@ def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[
     assert out == "[1, 2]\n[1, 2]\n"
 
 
+@pytest.mark.extended
 def test_equal_lines_of_many_workers_are_shown_once(run) -> None:  # type: ignore[no-untyped-def]
     program = """
         import mobula

@@ -32,6 +32,7 @@ PROGRAMS = {
 }
 
 
+@pytest.mark.quick_cases("-0", "sys.exit(3)-3", "raise SystemExit(3)-None")
 @pytest.mark.parametrize(("program", "status"), PROGRAMS.items())
 def test_the_status_is_right_or_unknown(program: str, status: int | None, tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROLOGUE + program)

@@ -94,6 +94,7 @@ def hooked(monkeypatch: pytest.MonkeyPatch) -> None:
     _hook.install()
 
 
+@pytest.mark.extended
 def test_the_private_names_of_llm_frameworks_work(binary: str, tmp_path: Path) -> None:
     program = """
 import pathlib, subprocess, sys, ray
@@ -170,6 +171,7 @@ def test_script_sees_what_python_would_show_it(tmp_path: Path) -> None:
     assert on_mobula(program, tmp_path, "a", "-m", "--b") == "['a', '-m', '--b'] True __main__ True\n"
 
 
+@pytest.mark.extended
 def test_a_script_that_changes_its_directory_still_knows_its_file(tmp_path: Path) -> None:
     program = """
 import os, sys, ray
@@ -200,6 +202,7 @@ def test_module_and_command_run(tmp_path: Path) -> None:
     assert done.stdout == "mobula.ray ['-c', 'y']\n", done.stderr
 
 
+@pytest.mark.extended
 def test_uncaught_error_shows_only_frames_of_the_program(tmp_path: Path) -> None:
     script = tmp_path / "broken.py"
     script.write_text("def f():\n    1 / 0\n\nf()\n")
@@ -213,6 +216,7 @@ def test_uncaught_error_shows_only_frames_of_the_program(tmp_path: Path) -> None
     assert run("-m", "mobula.ray", str(script)).returncode == -2
 
 
+@pytest.mark.quick_cases("args0")
 @pytest.mark.parametrize("args", [[], ["-m"], ["-x"], ["nowhere.py"]])
 def test_mistakes_in_the_command_line_are_usage_errors(args: list[str]) -> None:
     done = run("-m", "mobula.ray", *args)
@@ -247,6 +251,7 @@ print(ray.get(f.remote(3)), ray.get(A.remote().m.remote()))
     assert on_mobula(program, tmp_path) == "('mobula.ray', 'mobula.exceptions', 3) mobula.ray.util\n"
 
 
+@pytest.mark.extended
 def test_script_of_ray_microbenchmark_is_taken_from_an_installed_ray(tmp_path: Path) -> None:
     private = tmp_path / "ray" / "_private"
     private.mkdir(parents=True)
@@ -260,6 +265,7 @@ def test_script_of_ray_microbenchmark_is_taken_from_an_installed_ray(tmp_path: P
     assert done.stdout == "borrowed mobula.ray\n", done.stderr
 
 
+@pytest.mark.extended
 def test_python_processes_of_the_program_resolve_ray_too(tmp_path: Path) -> None:
     (tmp_path / "child.py").write_text("import ray.util.queue\nimport ray\nprint(ray.__name__, ray.util.queue.Queue.__module__)\n")
     program = """
@@ -398,6 +404,7 @@ print(ray.get_runtime_context().worker.mode == ray.SCRIPT_MODE, ray.get(mode.rem
     assert on_mobula(program, tmp_path) == "True True\n"
 
 
+@pytest.mark.extended
 def test_annotations_of_a_program_are_evaluated(tmp_path: Path) -> None:
     code = "def f(x: int): pass\nassert f.__annotations__ == {'x': int}"
     (tmp_path / "annotated.py").write_text(code)

@@ -123,6 +123,7 @@ def test_script_that_imports_ray_runs_on_the_node_of_ray_start(machine: Machine)
         assert metrics.status == 200
 
 
+@pytest.mark.extended
 def test_programs_of_a_slurm_job_use_the_node_of_that_job(machine: Machine) -> None:
     for job in "12":
         machine.must("ray", "start", "--head", "--port=0", *SMALL, f"--node-name=job {job}", SLURM_JOB_ID=job)
@@ -149,6 +150,7 @@ SLURM_JOB_NODELIST=here SLURM_JOB_NUM_NODES=1
 """
 
 
+@pytest.mark.extended
 def test_the_commands_of_the_manual_work(machine: Machine, binary: str) -> None:
     blocks = re.findall(r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text(), re.DOTALL)
     script = "".join(blocks).replace("…", "$(ray get-auth-token)").replace("$head:6379", "$head:0")
@@ -213,6 +215,7 @@ print(*look())
     assert done.stderr.count("Running on Mobula") == 1 and line in done.stderr
 
 
+@pytest.mark.extended
 def test_precedence_of_the_choices(machine: Machine) -> None:
     add_ray(machine)
     child = f"import subprocess; subprocess.run(['python', '-c', {WHOSE!r}])"

@@ -60,6 +60,7 @@ def check(refs: list[Any]) -> None:
     assert all(mobula.get([same.remote(refs[i], i) for i in range(0, len(refs), 10)]))
 
 
+@pytest.mark.quick_cases("tasks")
 @pytest.mark.parametrize("kind", KINDS)
 def test_small_values_above_the_budget_spill_and_leave_the_driver(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_JOB_BYTES", "1MiB")
@@ -76,6 +77,7 @@ def test_small_values_above_the_budget_spill_and_leave_the_driver(kind: str, mon
     assert sum(ref._session.has_value(ref._id) for ref in refs) < 150
 
 
+@pytest.mark.extended
 def test_small_values_above_the_budget_travel_between_nodes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_JOB_BYTES", "1MiB")
     cluster.add_node(num_cpus=0, object_store_memory=8 << 20)
@@ -86,6 +88,7 @@ def test_small_values_above_the_budget_travel_between_nodes(cluster: Cluster, mo
     check(mobula.get(mobula.remote(keep).remote("puts", 200)))
 
 
+@pytest.mark.extended
 def test_a_wait_for_the_worker_limit_prints_its_flag(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setenv("MOBULA_MAX_WORKERS", "1")
     mobula.init(num_cpus=1, log_to_driver=False)

@@ -84,7 +84,7 @@ class Environment:
         package = Path(self.run("-c", "import mobula; print(mobula.__path__[0])").strip())
         assert package.is_relative_to(self.directory)
         jobs = min(len(os.sched_getaffinity(0)) + 1, 8)
-        flags += ("-q", "-p", "no:cacheprovider", f"--numprocesses={jobs}", "--dist=loadfile")
+        flags += ("-q", "-m", "not slow", "-p", "no:cacheprovider", f"--numprocesses={jobs}", "--dist=loadfile")
         if reports := os.environ.get("MOBULA_TEST_REPORTS"):
             flags += (f"--junitxml={reports}/{self.directory.name}",)
         print(self.run("-m", "pytest", *flags, *(PROJECT / "tests" / path for path in paths), MOBULA_BINARY=str(package / "_bin" / "mobula")))

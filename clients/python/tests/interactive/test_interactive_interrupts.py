@@ -41,6 +41,7 @@ _WAITS = {
 }
 
 
+@pytest.mark.quick_cases("get", "await")
 @pytest.mark.parametrize("wait", _WAITS)
 def test_an_interrupt_ends_the_program_and_all_that_it_began(here: Place, wait: str) -> None:
     with Terminal([sys.executable, "-c", _BEGIN + _WAITS[wait]], here) as t:
@@ -51,6 +52,7 @@ def test_an_interrupt_ends_the_program_and_all_that_it_began(here: Place, wait: 
         assert t.text.count("Traceback") == (2 if wait == "await" else 1)  # the workers say nothing of theirs
 
 
+@pytest.mark.quick_cases("0.04")
 @pytest.mark.parametrize("delay", [0.005, 0.02, 0.04, 0.08, 0.16])
 def test_an_interrupt_while_the_session_opens_leaves_nothing(here: Place, delay: float) -> None:
     program = f"""
@@ -94,6 +96,7 @@ def test_an_interrupt_in_a_callback_of_an_import_is_not_lost(here: Place) -> Non
     assert here.run("program.py") == "interrupted True\n"
 
 
+@pytest.mark.quick_cases("plain")
 @pytest.mark.parametrize("kind", ["plain", "threaded", "async"])
 def test_sigint_in_the_process_of_an_actor_does_not_end_it(here: Place, kind: str) -> None:
     word = "async def" if kind == "async" else "def"
@@ -120,6 +123,7 @@ print(mobula.get(a.pid.remote()) == pid)
     assert here.run("-c", program) == ("interrupted" if kind == "plain" else "went on") + "\nTrue\n"
 
 
+@pytest.mark.extended
 def test_an_async_method_that_stops_its_loop_stops_nothing(here: Place) -> None:
     program = """
 import asyncio
@@ -137,6 +141,7 @@ print(mobula.get([a.stop.remote(), a.other.remote()]))
     assert here.run("-c", program) == "['stopped', 'lives']\n"
 
 
+@pytest.mark.extended
 def test_interrupts_upon_interrupts_leave_the_session_whole(here: Place) -> None:
     here.write(
         "program.py",

@@ -32,6 +32,7 @@ print(mobula.get(f.remote(1)), mobula.get(A.remote().m.remote()))
 """
 
 
+@pytest.mark.extended
 def test_a_program_on_standard_input(here: Place) -> None:
     assert here.run("-", text=_PROGRAM) == "4 4\n"
 
@@ -40,10 +41,12 @@ def test_a_program_in_the_command_line(here: Place) -> None:
     assert here.run("-c", _PROGRAM) == "4 4\n"
 
 
+@pytest.mark.extended
 def test_code_that_is_executed_as_text(here: Place) -> None:
     assert here.run("-c", f"exec({_PROGRAM!r}, {{'__name__': 'made_up'}})\nexec({_PROGRAM!r}, {{}})") == "4 4\n4 4\n"
 
 
+@pytest.mark.extended
 def test_a_module_of_a_package_that_is_run_by_its_name(here: Place) -> None:
     here.write("pkg/__init__.py", "")
     here.write("pkg/other.py", "def aid(x): return x * 2")
@@ -83,6 +86,7 @@ def test_classes_that_only_the_main_program_defines(here: Place) -> None:
     assert here.run("program.py") == "True 2 True\n"
 
 
+@pytest.mark.extended
 def test_a_doctest(here: Place) -> None:
     here.write(
         "documented.py",
@@ -107,6 +111,7 @@ def test_a_doctest(here: Place) -> None:
     assert here.run("-m", "doctest", "documented.py") == ""
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(importlib.util.find_spec("xdist") is None, reason="pytest-xdist is not installed")
 def test_a_suite_in_two_processes(here: Place) -> None:
     here.write(
@@ -130,6 +135,7 @@ def test_a_suite_in_two_processes(here: Place) -> None:
     assert "6 passed" in here.run("-m", "pytest", "-q", "-n", "2", "-p", "no:cacheprovider", "test_it.py")
 
 
+@pytest.mark.quick_cases("fork")
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
 def test_children_of_multiprocessing_have_sessions_of_their_own(here: Place, method: str) -> None:
     here.write(
@@ -226,6 +232,7 @@ def test_a_finaliser_that_runs_too_late_is_told_so(here: Place) -> None:
     assert here.run("program.py") == "True\n" * 5
 
 
+@pytest.mark.extended
 def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> None:
     here.write(
         "program.py",

@@ -91,6 +91,7 @@ def test_what_workers_print_comes_above_the_prompt_with_what_is_typed_there(here
         assert t.wait() == 0
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(importlib.util.find_spec("IPython") is None, reason="IPython is not installed: pip install ipykernel")
 def test_ipython_redefines_awaits_and_interrupts(here: Place) -> None:
     with Terminal([sys.executable, "-m", "IPython", "--no-banner", "--no-confirm-exit", "--simple-prompt"], here) as t:

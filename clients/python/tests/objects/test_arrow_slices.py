@@ -90,6 +90,7 @@ def check_slices(array: Any, r: random.Random) -> None:
         assert size < 8000, array.type
 
 
+@pytest.mark.quick_cases("string view", "dictionary")
 @pytest.mark.parametrize("leaf", LEAVES)
 def test_a_slice_costs_its_own_size(leaf: str) -> None:
     r = random.Random(leaf)
@@ -103,6 +104,7 @@ def test_a_slice_costs_its_own_size(leaf: str) -> None:
             assert size <= part.get_total_buffer_size() + 2000
 
 
+@pytest.mark.extended
 def test_slices_of_deeply_nested_arrays() -> None:
     r = random.Random(0)
     leaves = [make(r) for make in LEAVES.values()]

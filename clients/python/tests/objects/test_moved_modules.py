@@ -27,6 +27,7 @@ OF_688C983 = (
 )
 
 
+@pytest.mark.quick_cases("_api:get", "_calls.nodes:InputNode")
 @pytest.mark.parametrize("earlier", OF_3CC0805 + OF_688C983)
 def test_a_pickle_of_an_earlier_version_finds_what_has_moved(earlier: str) -> None:
     module, name = earlier.split(":")

@@ -98,6 +98,7 @@ def pausing(**options: Any) -> Any:
     return mobula.remote(pause).options(**options)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 6))])
 def test_pdb_answers_as_in_a_direct_call(project: Path, seed: int) -> None:
     path = project / "work.py"
@@ -115,6 +116,7 @@ def test_pdb_answers_as_in_a_direct_call(project: Path, seed: int) -> None:
     assert remote.removesuffix("The task has finished.\n") + str(mobula.get(ref)) == direct
 
 
+@pytest.mark.extended
 def test_a_paused_task_keeps_its_cpu_opens_no_port_and_can_be_cancelled() -> None:
     def ports() -> set[Any]:
         found = set()

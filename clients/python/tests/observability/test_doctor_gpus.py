@@ -56,6 +56,7 @@ def doctor(binary: str, directory: Path, *flags: str, change: str = "", **variab
     return {f["check"]: f"{f['status']}: {f['detail']}" for f in findings}
 
 
+@pytest.mark.quick_cases("-all-reduce-ok-correct sum on 3 GPUs", "error = 1-all-reduce-error-from 9 to 9 instead of 6")
 @pytest.mark.usefixtures("cluster")
 @pytest.mark.parametrize(
     ("change", "check", "status", "text"),
@@ -75,6 +76,7 @@ def test_the_findings_describe_the_devices(binary: str, tmp_path: Path, change: 
     assert list(found)[-1] == check and found[check].startswith(status) and text in found[check], found
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("cluster")
 def test_a_stuck_actor_is_named_and_stopped(binary: str, tmp_path: Path) -> None:
     found = doctor(binary, tmp_path, "--timeout=5s", change="cuda.is_available = threading.Event().wait")
@@ -82,6 +84,7 @@ def test_a_stuck_actor_is_named_and_stopped(binary: str, tmp_path: Path) -> None
     assert found["devices"].startswith("error: No answer within 5 s from rank 0 on ")
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("cluster")
 def test_busy_gpus_are_not_waited_for(binary: str, tmp_path: Path) -> None:
     groups = []

@@ -171,6 +171,7 @@ def test_a_suspended_call_of_an_async_actor_has_a_stack(cli: Commands) -> None:
     mobula.kill(actor)
 
 
+@pytest.mark.quick_cases("lock held")
 @pytest.mark.parametrize("library", [ctypes.CDLL, ctypes.PyDLL], ids=["lock released", "lock held"])
 def test_a_blocking_native_call_shows_and_is_not_interrupted(cli: Commands, tmp_path: Path, library: type[ctypes.CDLL]) -> None:
     @mobula.remote(num_cpus=0, max_calls=1)
@@ -234,6 +235,7 @@ except mobula.exceptions.SessionClosedError as e:
 """
 
 
+@pytest.mark.quick_cases("waiting")
 @pytest.mark.parametrize("doing", ["waiting", "sleeping"])
 def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing: str) -> None:
     with subprocess.Popen(
@@ -265,6 +267,7 @@ FAILING_DRIVERS = {
 }
 
 
+@pytest.mark.quick_cases("uncaught")
 @pytest.mark.parametrize(("program", "cause"), FAILING_DRIVERS.items(), ids=["uncaught", "exit", "finally", "handled", "sys.exit", "unknown"])
 def test_a_job_fails_with_the_exception_of_its_driver(cli: Commands, program: str, cause: str) -> None:
     env = {**os.environ, "MOBULA_ADDRESS": cli.head}

@@ -49,6 +49,7 @@ ray.get(Shop.options(name="corner").remote().sell.remote("a \\"book\\""))
 """
 
 
+@pytest.mark.quick_cases("JSON")
 @pytest.mark.parametrize("encoding", ["TEXT", "JSON"])
 def test_loggers_of_driver_and_workers_write_as_the_program_says(encoding: str, binary: str) -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM, encoding], capture_output=True, text=True, timeout=60)

@@ -251,6 +251,7 @@ def test_actors_and_failures_have_spans_too(traced: tuple[Collector, Path]) -> N
     assert "__str__ raises" in broken.status.message
 
 
+@pytest.mark.extended
 def test_spans_of_user_code_are_below_its_run(collector: Collector, tmp_path: Path, binary: str) -> None:
     program = """
 import sys, mobula
@@ -275,6 +276,7 @@ sys.stdin.read()
     assert submit.parent_span_id == step.span_id
 
 
+@pytest.mark.extended
 def test_a_driver_with_a_provider_of_its_own_gets_its_spans_there(tmp_path: Path, binary: str) -> None:
     program = """
 from opentelemetry import trace
@@ -329,6 +331,7 @@ assert process.tracer is None
     run(program, tmp_path, binary, OTEL_TRACES_EXPORTER="none", OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1")
 
 
+@pytest.mark.extended
 def test_what_cannot_be_honoured_is_said_and_the_program_runs_on(tmp_path: Path, binary: str) -> None:
     program = "import mobula; mobula.init(num_cpus=1); print('result', mobula.get(mobula.remote(lambda: 5).remote()))"
     assert "result 5" in (output := run(program, tmp_path, binary, OTEL_TRACES_EXPORTER="zipkin"))
@@ -337,6 +340,7 @@ def test_what_cannot_be_honoured_is_said_and_the_program_runs_on(tmp_path: Path,
     assert "result 5" in output
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_listening", [False, True], ids=["refuses", "silent"])
 def test_a_collector_that_does_not_answer_keeps_no_program_from_ending(tmp_path: Path, binary: str, is_listening: bool) -> None:
     """An export may take an hour here, so a process that waited for it would exceed the time limit of ``run``."""
@@ -373,6 +377,7 @@ def setup():
 """
 
 
+@pytest.mark.extended
 def test_a_startup_hook_sets_tracing_up_in_the_driver_and_in_workers(tmp_path: Path, binary: str) -> None:
     (tmp_path / "my_tracing.py").write_text(HOOK)
     program = """
@@ -394,6 +399,7 @@ mobula.get(hooked.remote())  # The worker has ended its first span before it run
     run(failing.format("nonsense", "ValueError"), tmp_path, binary)
 
 
+@pytest.mark.extended
 def test_the_hook_of_rays_documentation_writes_spans_to_files(tmp_path: Path, binary: str) -> None:
     (tmp_path / "redirected.py").write_text("""
 import os
@@ -471,6 +477,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.extended
 def test_the_queue_span_covers_the_wait_for_a_busy_actor(collector: Collector, tmp_path: Path, binary: str) -> None:
     trace(BUSY, collector, tmp_path, binary, ["Plain.work", "Async.work"] * 3)
     for name in ("Plain.work", "Async.work"):
@@ -519,6 +526,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.extended
 def test_serve_continues_the_trace_and_the_baggage_of_a_request(collector: Collector, tmp_path: Path, binary: str) -> None:
     def check() -> None:
         (request,) = collector.named("GET /ask")

@@ -200,6 +200,7 @@ def test_both_refuse_the_same_payloads(payload: bytes, kind: int) -> None:
     assert_same(_wire.frame(kind, payload) + result(4, b"\x08\x01\x12\x01\xc0"))
 
 
+@pytest.mark.extended
 @needs_c
 def test_both_take_or_refuse_the_same_mutations() -> None:
     rng = random.Random(7)
@@ -635,6 +636,7 @@ def test_what_is_no_id_is_refused_by_c() -> None:
 # --- memory ---------------------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 @needs_c
 def test_nothing_leaks() -> None:
     """Every way through the module, over and over, leaves no more memory than it found."""
@@ -717,6 +719,7 @@ def test_the_loops_are_those_in_python_when_asked_for() -> None:
     assert said("0") == ("mobula._wire.pure mobula._wire.pure" if _fast is None else "mobula._fast mobula._fast")
 
 
+@pytest.mark.extended
 @needs_c
 @pytest.mark.timeout(240)
 def test_the_session_keeps_its_promises_with_the_other_loops() -> None:

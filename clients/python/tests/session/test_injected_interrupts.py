@@ -73,6 +73,7 @@ _OPERATIONS: dict[str, Callable[[Scene], object]] = {
 }
 
 
+@pytest.mark.quick_cases("get", "call", "put", "stream", "cancel", "wait")
 @pytest.mark.parametrize("name", _OPERATIONS)
 def test_whatever_is_raised_in_the_middle_leaves_the_session_whole(name: str) -> None:
     operation = _OPERATIONS[name]

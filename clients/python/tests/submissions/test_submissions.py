@@ -163,6 +163,7 @@ def test_a_plain_driver_is_listed_and_has_no_log(client: JobSubmissionClient, he
     assert [head.call(method, f"/api/jobs/{job}{path}")[0] for method, path in [("GET", "/logs"), ("POST", "/stop"), ("DELETE", "")]] == [400] * 3
 
 
+@pytest.mark.extended
 def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, client, order = cluster[0], client_of(cluster[0]), tmp_path / "order"
     submit = functools.partial(client.submit_job, entrypoint_resources={"far": 1})
@@ -319,6 +320,7 @@ def test_every_way_to_read_a_log_gives_the_same_text_whatever_its_bytes(client: 
     assert ["".join(messages) == expected, client.get_job_logs(submission) == expected, asyncio.run(follow()) == expected] == [True] * 3
 
 
+@pytest.mark.extended
 def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end(client: JobSubmissionClient, head: Node, tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "go")
     submission = client.submit_job(entrypoint=f"cat {tmp_path}/go; yes {'x' * 999} | head -n 18000; echo the end")
@@ -428,6 +430,7 @@ def test_a_submission_outlives_the_command_that_submitted_it(head: Node) -> None
     assert [head.run("submission", *words, "left").returncode for words in (["logs", "-f"], ["delete"], ["status"])] == [1, 0, 1]
 
 
+@pytest.mark.extended
 def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
     def expect(code: int, words: str, *arguments: str) -> None:
         done = head.run("ray", "job", *arguments)

@@ -142,6 +142,7 @@ def test_a_submission_with_retries_runs_again_when_its_node_is_lost(group: Nodes
     assert output_of(client, "echo $MOBULA_SUBMISSION_UID", submission_id=submission).strip() not in ("", uid)
 
 
+@pytest.mark.extended
 def test_which_failures_use_a_retry(head: Node) -> None:
     client = client_of(head)
     cases: list[tuple[str, dict[str, Any], int]] = [

@@ -61,6 +61,7 @@ def members(module_cluster: Cluster) -> Iterator[list[Any]]:
     collective.destroy_collective_group()
 
 
+@pytest.mark.quick_cases("0-1", "32768-2", "32776-1", "98312-2", "1048584-2")
 @pytest.mark.parametrize(
     ("size", "stride"),
     [(0, 1), (INLINE_BYTES, 2), (INLINE_BYTES + 8, 1), (3 * INLINE_BYTES + 8, 2), (_tcp.SMALLEST_BYTES + 8, 2), (3 * PIECE_BYTES + 8, 1)],

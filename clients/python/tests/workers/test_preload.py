@@ -46,6 +46,7 @@ def site(tmp_path: Path) -> Path:
     return directory
 
 
+@pytest.mark.extended
 def test_a_package_that_leaves_more_than_modules_behind_or_fails_or_hangs_is_left_out(site: Path) -> None:
     script = f"""
 import sys
@@ -97,6 +98,7 @@ def test_new_workers_have_what_is_safe_and_not_what_starts_a_thread(site: Path) 
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.extended
 def test_a_package_that_ends_the_process_at_import_harms_nobody(site: Path) -> None:
     (site / "dies.py").write_text("import os; open(__file__ + '.tried', 'w').close(); os._exit(1)")
     done = run(

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 
 def run(script: str) -> subprocess.CompletedProcess[str]:
     """Runs a program of its own, with a node of its own."""
@@ -40,6 +42,7 @@ finally:
     assert "submitted at <string>:8" in done.stderr
 
 
+@pytest.mark.extended
 def test_an_environment_for_each_task_leaves_few_processes_and_two_that_alternate_stay() -> None:
     done = run(
         """

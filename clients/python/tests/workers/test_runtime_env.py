@@ -158,6 +158,7 @@ def test_patterns_leave_out_what_gitignore_says(lines: list[str], out: list[str]
     assert [p for p in kept if matches(p)] == []
 
 
+@pytest.mark.extended
 @given(st.lists(st.text("ab*?/![]\\ #-", max_size=8), max_size=4), st.text("ab/.*", max_size=10))
 def test_no_pattern_breaks_the_matcher(lines: list[str], path: str) -> None:
     assert snapshot.matcher(lines)(path) in (True, False)

@@ -136,6 +136,7 @@ assert not mobula.get(plain.remote())
     run(home, script)
 
 
+@pytest.mark.extended
 def test_an_import_sees_the_same_settings_as_in_a_new_interpreter(home: Path) -> None:
     script = """
 mobula.init(num_cpus=2, num_gpus=2)
