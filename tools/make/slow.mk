@@ -110,7 +110,8 @@ portable-test-python-%: python typescript portable-build ## Run half of the Pyth
 
 .PHONY: portable-test-libraries
 portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.
-	@$(call portable-pytest,.venv-libraries,:$(CURDIR)/clients/python/tests/portable/site) $(addprefix tests/libraries/,data/test_data_running.py serve/test_serve_http.py \
+	@$(call portable-pytest,.venv-libraries,:$(CURDIR)/clients/python/tests/portable/site) -m 'not slow' \
+	  $(addprefix tests/libraries/,data/test_data_running.py serve/test_serve_http.py \
 	  $(foreach library,rl train tune,$(library)/test_$(library)_acceptance.py))
 
 .PHONY: portable-test-go
@@ -174,6 +175,15 @@ sanitizer-test: python ## Run the tests of the C extension under AddressSanitize
 .PHONY: dependencies-test
 dependencies-test: python ## Test the wheel with the lowest and the newest allowed version of every dependency.
 	@$(call pytest-in,.venv) -m slow tests/installed
+
+.PHONY: python-extended
+python-extended: python typescript ## Run the cases that python-test, package-test and install-test leave out, which have the mark extended.
+	@$(call pytest-in,.venv) $(PARALLEL) -m 'extended and not slow'
+	@$(call pytest-in,.venv) -m 'extended and not slow' tests/installed
+
+.PHONY: libraries-extended
+libraries-extended: python .venv-libraries/built .bin/minio.built ## Run the cases that libraries-test leaves out, which have the mark extended.
+	@$(call pytest-in,.venv-libraries) $(PARALLEL) -m 'extended and not slow' tests/libraries
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.

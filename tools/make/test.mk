@@ -72,17 +72,17 @@ tools-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the generator, the doc
 .PHONY: race-test
 race-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime, the Go client, the commands and the libraries under the race detector.
 	@echo "==> go test -race"
-	@$(GO_TEST) -race -p 2 $$($(PACKAGES) | grep -vE '$(NO_RACE)')
+	@$(GO_TEST) -race -p 2 -skip '^($(COMPUTING_TESTS))$$' $$($(PACKAGES) | grep -vE '$(NO_RACE)|$(SEQUENTIAL)')
 
 .PHONY: types-test
-types-test: $(GO_TEST_NEEDS) ## Send random types and values between every pair of languages, by every route.
+types-test: $(GO_TEST_NEEDS) ## Send random types and values between every pair of languages, and check the README's typed calls.
 	@echo "==> go test: declared types"
-	@$(GO_TEST) -run TestTheDeclaredTypeArrives ./tests/languages
+	@$(GO_TEST) -run '$(TYPE_TESTS)' ./tests/languages
 
 .PHONY: python-test
-python-test: python typescript ## Run the tests of the Python client.
+python-test: python typescript ## Run the quick tests of the Python client.
 	@echo "==> pytest: $$(.venv/bin/python --version)"
-	@$(call pytest-in,.venv,$(NODE_OFFLINE)) $(PARALLEL) --no-loadscope-reorder $(SHORT_CORE) $(call label,python)
+	@$(call pytest-in,.venv,$(NODE_OFFLINE)) $(PARALLEL) --no-loadscope-reorder $(call label,python)
 
 # The tests of the TypeScript client call this Go program.
 .PHONY: go-actors
@@ -96,7 +96,7 @@ typescript-test: python typescript go-actors ## Run the tests of the TypeScript 
 
 .PHONY: package-test
 package-test: python typescript ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
-	@$(call pytest-in,.venv) $(PARALLEL) -m check $(CORE_ONLY)
+	@$(call pytest-in,.venv) $(PARALLEL) -m 'check and not extended' $(CORE_ONLY)
 	@cd tools/release && ../../.venv/bin/python $(PYTEST) -p no:asyncio test_build.py
 
 .PHONY: npm-test
@@ -104,7 +104,7 @@ npm-test: python typescript go-actors ## Build and install the npm packages, and
 	@$(NODE_TEST) env -u MOBULA_BINARY npm --prefix clients/typescript run --silent test-package
 
 .PHONY: install-test
-install-test: python ## Run the conformance suite against the wheel in a plain environment, and a program for each extra.
+install-test: python ## Run the basic conformance tests against the wheel in a plain environment, and a program for each extra.
 	@$(call pytest-in,.venv) -n 2 --dist loadfile tests/installed
 
 .PHONY: conda-test
@@ -120,7 +120,7 @@ portable-smoke-test: python typescript portable-build ## Run the first programs 
 	@cd tests/portable && $(ALONE) $(NODE_OFFLINE) ../../.venv/bin/python $(PYTEST) -p no:asyncio
 
 .PHONY: libraries-test
-libraries-test: python .venv-libraries/built .bin/minio.built ## Run the tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.
+libraries-test: python .venv-libraries/built .bin/minio.built ## Run the quick tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.
 	@$(call pytest-in,.venv-libraries) $(PARALLEL) tests/libraries
 
 .PHONY: dashboard-test

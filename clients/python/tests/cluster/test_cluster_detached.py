@@ -77,6 +77,7 @@ def nodes_of(group):
     return set(mobula.get([where.options(scheduling_strategy=bundle).remote() for bundle in bundles], timeout=60))
 
 
+@pytest.mark.extended
 def test_a_named_group_is_one_for_all_nodes(cluster):
     driver_node, _ = cluster.add_node(), cluster.add_node()
     mobula.init(driver_node.directory, namespace="kept")

@@ -69,6 +69,7 @@ def cases():
         yield pytest.param(*case, marks=[*marks, pytest.mark.short_lease] if "kill" in case else marks)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("route", "next_host", "lifetime", "event"), list(cases()))
 def test_the_next_incarnation_gets_each_call_once_and_in_order(binary, cluster, tmp_path, route, next_host, lifetime, event):
     journals, call_until_restart = define()

@@ -76,6 +76,7 @@ def test_a_task_forwarded_to_a_node_that_actors_fill_is_returned(cluster: Cluste
     assert mobula.get(b.ask.remote(c)) == at_a
 
 
+@pytest.mark.extended
 def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(cluster: Cluster) -> None:
     cluster.add_node(num_cpus=0)
     mobula.init(cluster.address)

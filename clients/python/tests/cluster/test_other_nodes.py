@@ -54,6 +54,7 @@ def test_a_job_without_a_directory_gets_a_scratch_directory(head, tmp_path, lack
     eventually(lambda: not Path(scratch).exists(), "the removal of the scratch directory")
 
 
+@pytest.mark.extended
 def test_another_node_imports_from_its_own_copy(head, tmp_path):
     (tmp_path / "src").mkdir()
     (tmp_path / "src/helper.py").touch()

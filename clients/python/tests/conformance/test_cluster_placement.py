@@ -186,6 +186,7 @@ def test_many_groups_one_after_the_other():
         remove_placement_group(made)
 
 
+@pytest.mark.extended
 @pytest.mark.mobula_only("Ray needs more than a minute for them on two busy cores")
 def test_many_groups_that_cannot_all_be_at_once():
     @ray.remote(num_cpus=0)

@@ -81,6 +81,7 @@ def test_a_thousand_calls_one_after_the_other():
         assert ray.get(counter.add.remote()) == i + 1
 
 
+@pytest.mark.extended
 def test_thousands_of_calls_at_once():
     counters = [Counter.options(**on(name)).remote() for name in NAMES]
     refs = [counter.add.remote() for _ in range(1000) for counter in counters]
@@ -120,6 +121,7 @@ def test_refs_that_are_dropped_early():
     assert ray.get(counter.add.remote(), timeout=60) == 201
 
 
+@pytest.mark.extended
 def test_arrays_are_kept_and_changed():
     @ray.remote(num_cpus=0)
     class Keeper:
@@ -169,6 +171,7 @@ def test_calls_keep_their_order_whatever_comes_from_elsewhere():
     assert ray.get(log.get.remote(), timeout=60) == sizes
 
 
+@pytest.mark.extended
 def test_more_arrays_than_a_store_holds():
     @ray.remote
     def make(i):

@@ -22,6 +22,7 @@ class Here:
         return ray.get_runtime_context().get_node_id()
 
 
+@pytest.mark.quick_cases("head")
 @pytest.mark.parametrize("at", NAMES)
 def test_a_task_sends_work_to_every_node(at):
     @ray.remote

@@ -117,6 +117,7 @@ def test_interrupt_ends_a_get(program):
     assert done.stdout.splitlines()[-1] == "interrupted", done.stderr
 
 
+@pytest.mark.extended
 def test_functions_of_the_main_program_and_of_a_module_beside_it(program, tmp_path):
     (tmp_path / "beside.py").write_text("def triple(x):\n    return 3 * x\n\nclass Thing:\n    def __init__(self, x):\n        self.x = x\n")
     done = program("""
@@ -179,6 +180,7 @@ def test_runtime_env_of_the_job(program):
     assert done.stdout.splitlines()[-3:] == ["('yes', None)", "('yes', '1')", "('yes', '2')"], done.stderr
 
 
+@pytest.mark.extended
 def test_working_dir_and_py_modules(program, tmp_path):
     directory = tmp_path / "shipped"
     directory.mkdir()

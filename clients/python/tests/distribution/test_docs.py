@@ -100,15 +100,18 @@ def test_example_works(name: str) -> None:
     assert expected in run([str(ROOT / "examples" / "python" / name), *args])
 
 
+@pytest.mark.extended
 def test_pi_finishes_with_many_tasks() -> None:
     assert "pi is about 3.1" in run([str(ROOT / "examples" / "python" / "pi.py"), "--tasks", "1001", "--points", "100"])
 
 
+@pytest.mark.extended
 def test_the_parameter_server_converges_with_many_workers() -> None:
     output = run([str(ROOT / "examples" / "python" / "parameter_server.py"), "--workers", "20"])
     assert "asynchronous: largest error of a weight 0." in output
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("parts", ["1", "3"])
 def test_map_reduce_counts_the_same_with_any_number_of_parts(parts: str, tmp_path: Path) -> None:
     (tmp_path / "first.py").write_text("red green red")
@@ -117,6 +120,7 @@ def test_map_reduce_counts_the_same_with_any_number_of_parts(parts: str, tmp_pat
     assert [line.strip() for line in output.splitlines()] == ["3 red", "2 green", "1 blue", "2 files, 3 words, 6 in all"]
 
 
+@pytest.mark.quick_cases("pi.py---tasks")
 @pytest.mark.parametrize(
     ("name", "flag"),
     [

@@ -156,6 +156,7 @@ def test_build_without_go_says_what_to_do(project: Path, tmp_path: Path) -> None
     assert "Go toolchain" in done.stderr
 
 
+@pytest.mark.extended
 @pytest.mark.check
 @pytest.mark.timeout(2 * BUILD_S)
 def test_source_distribution_builds_a_working_wheel(tmp_path: Path) -> None:

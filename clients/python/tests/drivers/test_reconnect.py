@@ -243,6 +243,7 @@ def load(*requests: Callable[[int], None]) -> Iterator[None]:
                 future.result()
 
 
+@pytest.mark.extended
 @BOTH
 def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remote: bool, states: list[str]) -> None:
     head, other = pair(group, remote)

@@ -286,6 +286,7 @@ if __name__ == "__main__":
     assert on_mobula(program, tmp_path).splitlines() == ["[('mobula.ray', 'mobula.exceptions')]", "mobula.ray mobula.util.queue"]
 
 
+@pytest.mark.extended
 def test_ray_is_an_installed_distribution_under_the_runner(tmp_path: Path) -> None:
     program = """
 import importlib.metadata, subprocess, sys, ray
@@ -300,6 +301,7 @@ print(importlib.metadata.version("ray"), ray.get(version.remote()), ray.__versio
     assert on_mobula(program, tmp_path).split() == ["2.60.0"] * 4
 
 
+@pytest.mark.extended
 def test_packages_of_ray_may_be_globals_of_what_is_sent(tmp_path: Path) -> None:
     program = """
 import ray, ray.util, ray.dag, ray.experimental
@@ -392,6 +394,7 @@ print(ray.get(ray.put(5)))
     assert on_mobula(program, tmp_path) == "5\n"
 
 
+@pytest.mark.extended
 def test_runtime_context_knows_the_mode_of_the_process(tmp_path: Path) -> None:
     program = """
 import ray

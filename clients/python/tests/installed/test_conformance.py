@@ -8,7 +8,10 @@ import pytest
 
 from .environments import PYTEST, Environment, pins
 
+_BASICS = [f"conformance/test_{name}.py" for name in ("actors", "errors", "generators", "objects", "serialization", "state", "tasks", "util")]
+
 
 @pytest.mark.timeout(1200)
-def test_the_wheel_conforms_beside_only_numpy_and_joblib(wheel: Path, tmp_path: Path) -> None:
-    Environment(tmp_path, wheel, "numpy", "joblib", *PYTEST, constraints=pins()).run_tests("conformance")
+@pytest.mark.parametrize("paths", [pytest.param(_BASICS, id="basics"), pytest.param(["conformance"], id="all", marks=pytest.mark.extended)])
+def test_the_wheel_conforms_beside_only_numpy_and_joblib(wheel: Path, tmp_path: Path, paths: list[str]) -> None:
+    Environment(tmp_path, wheel, "numpy", "joblib", *PYTEST, constraints=pins()).run_tests(*paths)

@@ -167,6 +167,7 @@ def test_children_of_multiprocessing_have_sessions_of_their_own(here: Place, met
     assert here.run("program.py") == "42 2\n0\n"
 
 
+@pytest.mark.extended
 def test_a_forked_child_is_told_that_it_has_no_session(here: Place) -> None:
     here.write(
         "program.py",
@@ -193,6 +194,7 @@ def test_a_forked_child_is_told_that_it_has_no_session(here: Place) -> None:
     assert here.run("program.py") == "child 1\nparent 1\n"
 
 
+@pytest.mark.extended
 def test_a_thread_that_waits_when_the_main_thread_has_ended_gets_its_value(here: Place) -> None:
     here.write(
         "program.py",

@@ -18,7 +18,8 @@ def snippets():
         text = page.read_text()
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
             line = text.count("\n", 0, match.start()) + 2
-            yield pytest.param(match.group(1), id=f"{page.name}:{line}")
+            marks = [pytest.mark.extended] if re.search("torch|xgboost", match.group(1)) else []  # They take the longest.
+            yield pytest.param(match.group(1), id=f"{page.name}:{line}", marks=marks)
 
 
 def run(script, home):
@@ -36,6 +37,7 @@ def test_snippet_works(code, tmp_path):
     run(script, tmp_path)
 
 
+@pytest.mark.quick_cases("serve_composition.py", "simulator.py", "tune_grid.py", "tune_pbt.py")
 @pytest.mark.parametrize("script", sorted((ROOT / "examples" / "libraries").glob("*.py")), ids=lambda path: path.name)
 def test_example_works(script, tmp_path):
     run(script, tmp_path)

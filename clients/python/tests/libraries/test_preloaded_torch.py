@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from support import cuda
 
 import mobula
@@ -41,6 +42,7 @@ assert all(a != b for a, b in zip(first[2:], second[2:]))
 """
 
 
+@pytest.mark.extended
 def test_workers_share_the_imports_but_not_cuda_seeds_or_thread_counts(binary, tmp_path):
     site = tmp_path / "site-packages"
     site.mkdir()

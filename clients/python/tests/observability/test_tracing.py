@@ -312,6 +312,7 @@ assert traceparent.split("-")[1] == format(submit.context.trace_id, "032x"), tra
     run(program, tmp_path, binary)
 
 
+@pytest.mark.extended
 def test_nothing_is_imported_while_tracing_is_off(tmp_path: Path, binary: str) -> None:
     program = """
 import sys, mobula
@@ -447,6 +448,7 @@ cluster.shutdown()
 """
 
 
+@pytest.mark.extended
 def test_a_call_to_another_node_is_one_trace(collector: Collector, tmp_path: Path, binary: str) -> None:
     trace(TWO_NODES, collector, tmp_path, binary, ["far", "near"])
     (submit,), (ran,) = (collector.named(f"{what} __main__.far") for what in ("submit", "run"))

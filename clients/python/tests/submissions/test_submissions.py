@@ -187,6 +187,7 @@ def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, 
     assert order.read_text().split() == ["qd:5", "qg:5", "qa:0", "qc:0", "qf:0", "qb:-1"]
 
 
+@pytest.mark.extended
 def test_priority_also_orders_submissions_with_different_demands(client: JobSubmissionClient, head: Node) -> None:
     submit = functools.partial(client.submit_job, entrypoint=f"echo started; {FOREVER}", entrypoint_label_selector={"zone": "!b"})
     holder = submit(entrypoint_num_cpus=1)
@@ -208,6 +209,7 @@ def test_an_invalid_priority_is_refused(head: Node, priority: str) -> None:
     assert status == 400 and "an integer from -9 to 9" in text
 
 
+@pytest.mark.extended
 def test_an_entrypoint_runs_where_its_resources_are_and_holds_them(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
     client = client_of(head)

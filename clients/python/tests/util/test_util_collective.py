@@ -54,6 +54,7 @@ def everywhere(actors: list[Any], name: str, arrays: list[Any], **kwargs: Any) -
     return mobula.get([a.call.remote(name, x, **kwargs) for a, x in zip(actors, arrays, strict=True)], timeout=60)
 
 
+@pytest.mark.quick_cases("ReduceOp.SUM-1", "ReduceOp.SUM-4", "ReduceOp.PRODUCT-2", "ReduceOp.MIN-3", "ReduceOp.MAX-2")
 @pytest.mark.parametrize("size", [1, 2, 3, 4])
 @pytest.mark.parametrize("op", list(ReduceOp))
 def test_allreduce_combines_on_every_rank(size: int, op: ReduceOp) -> None:

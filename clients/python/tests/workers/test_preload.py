@@ -89,6 +89,7 @@ def test_new_workers_have_the_driver_s_numpy_loaded(site: Path) -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.extended
 def test_new_workers_have_what_is_safe_and_not_what_starts_a_thread(site: Path) -> None:
     done = run(
         f"{ACTORS}\nfrom support.eventually import eventually\neventually(lambda: loaded('good'))\nassert not loaded('starts_a_thread')",

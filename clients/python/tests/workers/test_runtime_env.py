@@ -451,6 +451,7 @@ def test_the_interpreter_can_be_chosen(tmp_path: Path) -> None:
         mobula.get(look.options(runtime_env={"py_executable": "/nonexistent/python"}).remote())
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("node")
 def test_the_setup_hook_runs_first_in_each_worker() -> None:
     def hook() -> None:

@@ -167,6 +167,7 @@ assert len(set(mobula.get([actor.devices.remote() for actor in actors]))) == 2
     run(home, script)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("choice", "wanted"), [("torch", [True, True]), ("", [False, False])])
 def test_the_variable_replaces_what_is_found_also_for_nested_calls(home: Path, choice: str, wanted: list[bool]) -> None:
     script = f"""
@@ -183,6 +184,7 @@ assert both() == mobula.get(mobula.remote(both).remote()) == {wanted}
     run(home, script, MOBULA_PRELOAD=choice)
 
 
+@pytest.mark.extended
 def test_other_work_starts_while_workers_wait_for_an_import(home: Path) -> None:
     (home / "site-packages/torch/__init__.py").write_text(PACKAGE + "import time\nwhile not os.path.exists('go'): time.sleep(0.01)")
     script = """

@@ -50,6 +50,7 @@ def sizes(values, order):
     return data.from_pandas(pd.DataFrame({"size": pd.Categorical(values, order, ordered=True)}))
 
 
+@pytest.mark.extended
 @each_seed
 def test_sorts_groups_and_extremes_follow_the_order_of_categories(seed):
     frame = random_frame(seed)

@@ -153,6 +153,7 @@ def assert_table(dataset, expected):
         assert ours.cast("string").equals(theirs.cast(ours.type).cast("string"))  # as text, NaN equals NaN
 
 
+@pytest.mark.quick_cases("string-0")
 @pytest.mark.usefixtures("node")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("kind", ["int64", "float64", "string"])

@@ -87,6 +87,7 @@ def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(cl
             smaller.take_all()
 
 
+@pytest.mark.extended
 def test_a_program_for_ray_runs_as_it_is(tmp_path):
     program = Path(__file__).parents[1] / "acceptance" / "data_19_larger_than_the_store.py"
     done = subprocess.run([sys.executable, "-m", "mobula.ray", program], cwd=tmp_path, capture_output=True, text=True, check=False)

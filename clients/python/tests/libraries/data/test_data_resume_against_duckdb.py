@@ -47,6 +47,7 @@ def test_random_plans_resume_after_crashes(node, attempt, tmp_path, seed):
     plan.check(repeated_max=crashes * (20 + plan.rows // 10))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_local", [True, False])
 @pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.slow)])
 def test_a_write_resumes_after_a_crash_at_each_file_operation(node, attempt, tmp_path, is_local, stride):

@@ -79,6 +79,7 @@ def scale(x):
 FILES = {"job.py": PROGRAM, "helper.py": HELPER, "late.py": "OFFSET = 1", "in.csv": "id\n0\n1\n2\n", "tool-1.0.dist-info": ""}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.slow)], ids=["values", "models"])
 def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tmp_path, variables):
     def attempt(number, files, *arguments, **more):

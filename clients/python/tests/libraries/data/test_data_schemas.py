@@ -86,6 +86,7 @@ def csv_text(rows, **dialect):
     return text.getvalue()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seeds", SEEDS)
 def test_csv_does_not_depend_on_files_or_block_size(seeds):
     for seed in seeds:
@@ -114,6 +115,7 @@ def as_json(value):
     return value.isoformat().removesuffix("T00:00:00") if isinstance(value, datetime.datetime) else value
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seeds", SEEDS)
 def test_json_does_not_depend_on_files_or_block_size(seeds):
     forms = [

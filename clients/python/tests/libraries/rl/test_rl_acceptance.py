@@ -10,6 +10,7 @@ import pytest
 PROGRAMS = sorted((Path(__file__).parents[1] / "acceptance").glob("rl_*.py"))
 
 
+@pytest.mark.quick_cases("rl_with_tune")
 @pytest.mark.timeout(360)
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda path: path.stem)
 def test_program(binary, program, tmp_path):

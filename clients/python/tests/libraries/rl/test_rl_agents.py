@@ -12,6 +12,7 @@ from mobula import rl
 OWN_POLICIES = {"policies": {"a", "b"}, "policy_mapping_fn": lambda agent: agent}
 
 
+@pytest.mark.quick_cases("PPO-7", "A3C-7")
 @pytest.mark.parametrize(("name", "fragment"), [("PPO", 7), ("A3C", 7), ("DQN", 3)])
 def test_agents_in_turns_learn_from_rewards_that_come_later(name, fragment):
     algorithm = small(name, Turns, rollout_fragment_length=fragment, evaluation_config={"explore": False}, **OWN_POLICIES).build()

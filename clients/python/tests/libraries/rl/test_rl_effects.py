@@ -135,6 +135,7 @@ def learnt(algorithm):
     return weights(algorithm).tobytes()
 
 
+@pytest.mark.quick_cases("PPO lr", "PPO lr_schedule", "A3C lr", "A3C use_gae", "DQN lr", "DQN gamma", "ES lr", "ES episodes_per_batch")
 @pytest.mark.parametrize(("name", "change", "others"), EFFECTS, ids=[f"{name} {next(iter(change))}" for name, change, _ in EFFECTS])
 def test_a_setting_changes_what_is_learnt_also_when_it_is_set_later(name, change, others):
     expected = learnt(tiny(name, **others).training(**change).build())

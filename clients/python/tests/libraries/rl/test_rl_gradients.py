@@ -105,6 +105,7 @@ def test_the_loss_of_dqn(dueling, double_q, kind):
     assert_derived(*learner.gradient(batch, importance)[:2], (tensor(importance) * losses).mean(), online)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("by", "clip"), [("global_norm", torch.nn.utils.clip_grad_norm_), ("value", torch.nn.utils.clip_grad_value_)])
 def test_adam_with_clipping_and_a_schedule(by, clip):
     learner = learner_of("PPO", spaces.Discrete(2), grad_clip=1.5, grad_clip_by=by, lr=[[0, 0.01], [300, 0.0]], adam_epsilon=1e-3)

@@ -16,6 +16,7 @@ ES = {"episodes_per_batch": 20, "lr": 0.1, "eval_prob": 0.2, "report_length": 8}
 
 
 # Random play returns about 22 on CartPole and -1200 on Pendulum.
+@pytest.mark.quick_cases("0-PPO", "0-A3C")
 @pytest.mark.parametrize(
     ("config", "goal", "steps_max"),
     [

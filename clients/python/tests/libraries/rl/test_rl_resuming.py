@@ -45,12 +45,14 @@ def assert_resumes(config, saved_after, directory):
     np.testing.assert_equal(state, expected_state)
 
 
+@pytest.mark.quick_cases("PPO-None-0", "DQN-None-1", "A3C-Stateful-2", "ES-None-0")
 @pytest.mark.parametrize(("module", "saved_after"), [(None, 0), (None, 1), (Stateful, 2)])
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_a_restored_run_equals_an_uninterrupted_one(name, module, saved_after, tmp_path):
     assert_resumes(configure(name, rl_module_spec=rl.RLModuleSpec(module)), saved_after, tmp_path)
 
 
+@pytest.mark.quick_cases("A3C-settings1")
 @pytest.mark.parametrize(
     ("name", "settings"),
     [

@@ -27,6 +27,7 @@ def build(node):
         algorithm.stop()
 
 
+@pytest.mark.quick_cases("PPO")
 @pytest.mark.parametrize("name", ["PPO", "DQN"])
 def test_a_seed_fixes_the_result(build, name):
     algorithms = [build(name, "CartPole-v1", seed=seed) for seed in (1, 1, 2)]
@@ -35,6 +36,7 @@ def test_a_seed_fixes_the_result(build, name):
     np.testing.assert_allclose(weights(algorithms[0]), weights(algorithms[1]), atol=1e-5)
 
 
+@pytest.mark.extended
 def test_a_tree_of_runners_finds_what_one_process_finds(build):
     alone, tree = (build("ES", "CartPole-v1", num_env_runners=count, tree_fan_out=2, train_batch_size=500, adam_epsilon=0.01) for count in (0, 7))
     assert alone.train()["timesteps_total"] == tree.train()["timesteps_total"] >= 500

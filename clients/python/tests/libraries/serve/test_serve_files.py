@@ -120,6 +120,7 @@ def test_start_and_run_without_blocking_leave_serve_running(command, monkeypatch
     assert serve.status() == serve.schema.ServeStatus()
 
 
+@pytest.mark.extended
 def test_reload_serves_the_changed_code_and_survives_a_mistake(command, binary):
     def save(text, name="word.py"):
         Path("new").write_text(text)

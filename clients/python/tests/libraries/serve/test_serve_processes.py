@@ -57,11 +57,13 @@ def is_closed(url):
     return False
 
 
+@pytest.mark.quick_cases("serve_14_hello", "serve_18_constructor_raises")
 @pytest.mark.parametrize("program", sorted((Path(__file__).parents[1] / "acceptance").glob("serve_*.py")), ids=lambda path: path.stem)
 def test_a_program_written_for_ray_runs(program):
     subprocess.run([sys.executable, "-m", "mobula.ray", program], check=True)
 
 
+@pytest.mark.quick_cases("15")
 @pytest.mark.parametrize("sent", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_run_serves_until_a_signal(binary, sent):
     write_app("a")
@@ -83,6 +85,7 @@ def test_the_command_names_what_is_wrong(binary):
         assert (done.returncode, text in done.stderr, "Traceback" in done.stderr) == (1, True, False), done.stderr
 
 
+@pytest.mark.extended
 def test_applications_outlive_their_programs_and_keep_their_modules_when_the_proxy_dies(binary):
     address = mobula.init(num_cpus=4)["address"]
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 
+@pytest.mark.quick_cases("train_12_restart")
 @pytest.mark.timeout(360)
 @pytest.mark.parametrize("program", sorted((Path(__file__).parents[1] / "acceptance").glob("train_*.py")), ids=lambda path: path.stem)
 def test_program_works(program, binary, tmp_path):

@@ -28,6 +28,7 @@ def test_a_checkpoint_of_a_framework_keeps_its_model_and_its_preprocessor(tmp_pa
         assert stored.get_preprocessor().columns == ["a"] and stored.get_model(torch.nn.Linear(2, 1)).weight.equal(layer.weight)
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("node")
 def test_execution_options_reach_the_shards_and_leave_the_datasets_unchanged():
     rows, options = data.range(4), train.DataConfig.default_ingest_options()

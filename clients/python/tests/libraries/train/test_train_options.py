@@ -18,6 +18,7 @@ from mobula.train.sgd.samples import LinearDataset
 from mobula.train.torch import TorchCheckpoint, TorchConfig, TorchTrainer, _prepare, enable_reproducibility, prepare_data_loader, prepare_model
 
 
+@pytest.mark.extended
 def test_the_settings_and_hooks_of_a_trainer_reach_its_workers(node, tmp_path, capsys):
     heard = []
 

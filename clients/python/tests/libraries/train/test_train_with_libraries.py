@@ -47,6 +47,7 @@ def test_a_trial_can_call_fit(tmp_path):
     assert train.Checkpoint(grid.get_best_result("x", "max").metrics["checkpoint_path"]).to_dict() == {"x": 2}
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("tuned", [False, True])
 def test_workers_that_hold_every_cpu_are_fed_equal_parts(tmp_path, tuned):
     def loop():

@@ -10,6 +10,7 @@ PROGRAMS = sorted((Path(__file__).parents[1] / "acceptance").glob("tune_*.py"))
 LAST_LINES = {"tune_06_failure": ["ZeroDivisionError: division by zero", "tune_06_failure.py, line 11", "x=5", "error.txt"]}
 
 
+@pytest.mark.quick_cases("tune_01_grid", "tune_02_first_generation", "tune_05_restore", "tune_06_failure", "tune_07_no_gpu", "tune_09_class")
 @pytest.mark.timeout(330)
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda path: path.stem)
 def test_program_runs(program, binary, tmp_path):

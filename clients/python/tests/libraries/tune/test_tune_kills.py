@@ -112,6 +112,7 @@ def copy_at_each_write(patch, storage):
     return copies
 
 
+@pytest.mark.quick_cases("own-searcher-4")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("name", "points"), [*((name, 4) for name in list(SEARCHES)[:4]), *(pytest.param(name, None, marks=pytest.mark.slow) for name in SEARCHES)]

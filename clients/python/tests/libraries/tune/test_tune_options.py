@@ -275,6 +275,7 @@ def test_the_options_of_optuna_reach_its_study(capsys):
     assert "pass seed to the sampler" in capsys.readouterr().err
 
 
+@pytest.mark.extended
 def test_the_options_of_hyperopt_change_its_suggestions():
     def search(**options):
         usual = {"space": {"x": tune.uniform(0, 1)}, "metric": "a", "mode": "min", "n_initial_points": 4, "random_state_seed": 1}

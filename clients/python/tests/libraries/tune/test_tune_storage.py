@@ -90,6 +90,7 @@ def test_an_experiment_is_written_read_and_restored(storage, tmp_path):
     assert not any(SECRET.encode() in content for content in files.values()) and not Path("bucket").exists()
 
 
+@pytest.mark.extended
 def test_classes_are_paused_and_cloned(storage):
     pbt = PopulationBasedTraining("step", perturbation_interval=2, custom_explore_fn=dict)
     options = {"scheduler": pbt, "stop": {"step": 4}, "max_concurrent_trials": 1, "metric": "score", "mode": "max", "reuse_actors": True}
@@ -98,6 +99,7 @@ def test_classes_are_paused_and_cloned(storage):
     assert "e/pbt_global.txt" in storage.files()
 
 
+@pytest.mark.quick_cases("subtree-False")
 @pytest.mark.parametrize("tuned", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_training_merges_keeps_and_resumes_its_checkpoints(storage, tuned):
     def loop():

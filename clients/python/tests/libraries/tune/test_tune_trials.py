@@ -65,6 +65,7 @@ def test_the_older_form_of_checkpoints_survives_a_failure(tmp_path):
     assert (logged(trial, "word"), logged(trial, "training_iteration"), trial.num_failures) == (["first", "kept"], [1, 2], 1)
 
 
+@pytest.mark.quick_cases("stop0", "stop2")
 @pytest.mark.parametrize("stop", [{"a/n": 500}, {"a": {"n": 500}}, {"n": 500}, lambda trial_id, result: result["n"] == 500])
 def test_a_function_stops_exactly_at_its_report(tmp_path, stop):
     nested = not callable(stop) and "n" not in stop
