@@ -69,7 +69,8 @@ def _typescript(file: str, pattern: str) -> Batch:
     package = Path(file).parents[1]
     project = ["-p", "tsconfig.test.json"] if (package / "tsconfig.test.json").exists() else ["--noCheck"]
     builds = [_make(f"{package}/node_modules/.built", "go-actors"), ["node_modules/.bin/tsc", *project]]
-    command = ["env", f"MOBULA_BINARY={Path('bin/mobula').resolve()}", f"MOBULA_PYTHON={sys.executable}", "node", "--test", "--test-reporter=tap"]
+    variables = [f"MOBULA_BINARY={Path('bin/mobula').resolve()}", f"MOBULA_PYTHON={sys.executable}", "MOBULA_TEST_LONG=1"]
+    command = ["env", *variables, "node", "--test", "--test-reporter=tap"]
     return Batch(file, package, builds, [*command, f"--test-name-pattern={pattern or '.'}", f"build/test/{Path(file).stem}.js"], "^# pass [1-9]")
 
 
