@@ -57,7 +57,6 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds")
-    config.addinivalue_line("markers", "extended: takes seconds, and its feature has a quicker case: `make slow` runs it, with -m extended")
     config.addinivalue_line("markers", "quick_cases(*ids): the other cases of this parametrized test have the mark extended")
     if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
         _configure_hypothesis()
