@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // goEnvironment is what the go command needs to find what it has built before.
@@ -22,6 +24,7 @@ func goEnvironment(t *testing.T) []string {
 
 func TestFunctionsAreDescribedAndCalled(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it links several programs")
 	const hello = "../../examples/hello"
 	// What the commands build is built before their time runs.
 	dir := t.TempDir()

@@ -26,6 +26,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -500,7 +501,7 @@ func TestCrashLoopMustWait(t *testing.T) {
 
 func TestFloodOfOutputIsDroppedAndCounted(t *testing.T) {
 	t.Parallel()
-	const lines = 2_000_000 // 200 MB
+	lines := long.Size(300_000, 2_000_000) // Each has 100 bytes.
 	var mu sync.Mutex
 	var passed, bytesPassed, dropped int
 	logs := openLogs(t, logdir.Limits{FileBytes: 128 << 10})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
@@ -16,7 +17,7 @@ func TestArgumentsMayBeKeptAndChanged(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		ctx := harness.Open(t)
-		for _, n := range sizes {
+		for _, n := range long.Size(sizes[:3], sizes) { // Each size has four actors with five values each.
 			put := func(number byte) (mobula.Ref[work.Crate], mobula.Ref[[]float64]) {
 				crate := work.NewCrate(n, number)
 				a, err := mobula.Put(ctx, crate)

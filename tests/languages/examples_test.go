@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // start starts a server and returns the address that stands in its first line. It is told to end with the test, and has to.
@@ -94,6 +96,7 @@ func example(t *testing.T, name string) (dir string) {
 
 func TestAWebServerInTypeScriptHasGoDraw(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it builds an example in several languages")
 	_, env, _ := setUp(t)
 	dir := example(t, filepath.Join("fractal", "web"))
 	if err := build(filepath.Join(dir, "fractal"), "../../examples/fractal"); err != nil {
@@ -130,6 +133,7 @@ func TestTheSearchServiceMatchesItsStubs(t *testing.T) {
 
 func TestAServiceInGoAsksPythonAndTypeScript(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it builds an example in several languages")
 	_, env, python := setUp(t)
 	dir := example(t, "reviews")
 	compiler, err := filepath.Abs(filepath.Join("..", "..", "clients", "typescript", "node_modules", "typescript"))

@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 func TestAParameterServerLearnsHousePricesInEachLanguage(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it builds an example in several languages")
 	_, env, python := setUp(t)
 	dir := example(t, "houses")
 	if err := build(filepath.Join(dir, "houses"), "../../examples/houses"); err != nil {

@@ -42,6 +42,8 @@ func TestTheTypedCallsOfTheReadmeRunAndWrongTypesAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	npm := filepath.Join(m.Repository, "clients", "typescript", "node_modules")
+	// mypy needs most of its time for the client's package, so its cache stays in the checkout.
+	mypyCache := "--cache-dir=" + filepath.Join(m.Repository, "tests", ".mypy_cache")
 	for _, caller := range []struct {
 		file, output string
 		check, start []string
@@ -50,7 +52,7 @@ func TestTheTypedCallsOfTheReadmeRunAndWrongTypesAreRejected(t *testing.T) {
 	}{
 		{
 			file: "area.py", output: "12.0\n", start: []string{python, "area.py"},
-			check:    []string{python, "-m", "mypy", "--strict", "area.py"},
+			check:    []string{python, "-m", "mypy", "--strict", mypyCache, "area.py"},
 			mistakes: "shapes.area.remote(shapes.Rect(width=\"3\", height=4))\ntext: str = mobula.get(ref)\n",
 			errors:   []string{`Argument "width" to "Rect" has incompatible type "str"`, `expression has type "float"`},
 		},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/otlp"
 )
 
@@ -39,6 +40,8 @@ func TestATraceGoesOnInEveryLanguage(t *testing.T) { //nolint:tparallel // one d
 			want := strings.Join(direct, "")
 			if caller.name == "go" {
 				want += relayed
+			} else {
+				long.Test(t, "each driver starts workers of three languages")
 			}
 			spans := collect(t, dir, env, caller.command, strings.Count(want, "\n"))
 			if got := spans.Tree(); got != want {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -105,6 +106,7 @@ func asOld(t *testing.T, m *module.Module) {
 
 func TestEveryInitRunsBeforeTheFirstTask(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it links four programs")
 	m := module.New(t)
 	m.Write(t, "main.go", shopMain)
 	m.Write(t, "main_test.go", shopTest)
@@ -132,6 +134,7 @@ func TestEveryInitRunsBeforeTheFirstTask(t *testing.T) {
 
 func TestFilesOfEarlierVersionsWorkAndAreReplaced(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it links six programs")
 	m := module.New(t)
 	m.Write(t, "main.go", shopMain)
 	m.Write(t, "main_test.go", shopTest)
@@ -216,6 +219,9 @@ func TestGenerateFollowsWhatIsRemoved(t *testing.T) {
 	for _, old := range []bool{false, true} {
 		t.Run(map[bool]string{false: "", true: "of earlier versions"}[old], func(t *testing.T) {
 			t.Parallel()
+			if old {
+				long.Test(t, "it runs the generator four more times")
+			}
 			m := module.New(t)
 			m.Write(t, "main.go", program+"\n//go:generate go tool mobula-gen ./...\n")
 			m.Write(t, "cmd/main.go", program)

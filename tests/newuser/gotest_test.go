@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -71,6 +72,7 @@ func TestRaceWithIgnoredResult(t *testing.T) {
 
 func TestGoTestIncludesWorkers(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it links tests with coverage and with the race detector")
 	m := module.New(t)
 	m.Write(t, "count.go", countSource)
 	m.Write(t, "count_test.go", countTests)

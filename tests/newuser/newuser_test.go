@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -109,6 +110,7 @@ func runChanged(t *testing.T, m *module.Module) {
 // rebuildBeneath replaces the executable of a running program before that has started its first worker.
 func rebuildBeneath(t *testing.T, m *module.Module) {
 	t.Helper()
+	long.Test(t, "it links the program again")
 	m.Go(t, "build", "-o", "app", ".")
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // The program runs during a build.
 	defer cancel()
@@ -199,6 +201,7 @@ func ctrlC(t *testing.T, m *module.Module, flags ...string) module.Result {
 // lackMain deletes the file by which nodes and workers take over before main: main then runs in them up to Init, and no further.
 func lackMain(t *testing.T, m *module.Module) {
 	t.Helper()
+	long.Test(t, "it links the program again")
 	if err := os.Remove(filepath.Join(m.Dir, "zz_mobula_main_gen.go")); err != nil {
 		t.Fatal(err)
 	}

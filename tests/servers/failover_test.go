@@ -267,6 +267,9 @@ func TestFailoverIsAPause(t *testing.T) {
 		{"disk hangs", func(v victim) { check(v.t, os.WriteFile(v.hangFile(), nil, 0o600)) }, func(v victim) { check(v.t, os.Remove(v.hangFile())) }},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
+			if fault.name != "killed" {
+				long.Test(t, "each fault needs five nodes, and package replica simulates all faults")
+			}
 			all, victims := startVictims(t)
 			p := startProgram(t, all[0])
 			stop := count(p.ctx, t)

@@ -16,6 +16,7 @@ import (
 
 func TestEveryServerIsReplacedWhileAProgramRuns(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it replaces three servers in turn")
 	old := startServers(t, 3)
 	p := startProgram(t, old[0])
 	stop := count(p.ctx, t)

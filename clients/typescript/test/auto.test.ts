@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { long } from "./framework.js";
 import { project } from "./project.js";
 
-test("auto finds the node of another program, and init without an address does not", async (t) => {
+test("auto finds the node of another program, and init without an address does not", long("it starts four programs"), async (t) => {
   const { directory, sh } = project(t, {
     "child.mjs": `import * as mobula from "mobula";
       const square = mobula.remote("square", (x) => x * x);

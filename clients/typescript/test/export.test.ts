@@ -6,6 +6,7 @@ import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 
+import { long } from "./framework.js";
 import { project } from "./project.js";
 
 const PROGRAM = `import * as mobula from "mobula";
@@ -15,7 +16,8 @@ const PROGRAM = `import * as mobula from "mobula";
   await fetch(process.env.UNTIL_EXPORTED);`;
 
 for (const protocol of ["grpc", "http/protobuf", "http/json"]) {
-  test(`the variables alone export spans over ${protocol}`, async (t) => {
+  const options = protocol === "http/protobuf" ? {} : long("each protocol starts a program with a node and a worker");
+  test(`the variables alone export spans over ${protocol}`, options, async (t) => {
     let received = "";
     let release = () => {};
     // A process that exits waits only briefly for its last spans, so the program waits until they have arrived.

@@ -1,4 +1,4 @@
-// The one way in which tests wait for a condition, and start a long-running node.
+// The one way in which tests wait for a condition, start a long-running node, and say that they are long.
 // The dashboard's tests have a symbolic link to this file, so it imports only from Node.js.
 
 import assert from "node:assert/strict";
@@ -18,6 +18,18 @@ process.env.MOBULA_LEASE = "";
 /** Sets a lease of five seconds. A file whose tests wait until a lease expires calls it before it starts a node. */
 export function useShortLease(): void {
   process.env.MOBULA_LEASE = "5s";
+}
+
+const LONG = process.env.MOBULA_TEST_LONG === "1";
+
+/** Returns the options of a test that runs only with MOBULA_TEST_LONG=1. `why` says what makes it long. */
+export function long(why: string): { skip: string | false } {
+  return { skip: !LONG && `${why}: set MOBULA_TEST_LONG=1 to run it` };
+}
+
+/** Returns the size of a test's quick form, or that of its long form with MOBULA_TEST_LONG=1. */
+export function size(quickSize: number, longSize: number): number {
+  return LONG ? longSize : quickSize;
 }
 
 type Truthy<T> = Exclude<NonNullable<T>, false>;

@@ -10,6 +10,7 @@ import { promisify } from "node:util";
 
 import * as mobula from "../src/index.js";
 import { installPackage } from "./cluster.js";
+import { long } from "./framework.js";
 import { type Gateway, startGateway } from "./gateway.js";
 
 const home = realpathSync(mkdtempSync(join(tmpdir(), "mobula-test-")));
@@ -58,24 +59,28 @@ after(async () => {
   rmSync(home, { recursive: true, force: true });
 });
 
-test("a remote driver sends its project, but neither its packages, its hidden files nor its environment", async () => {
-  installPackage(join(project, "vendor", "mobula"));
-  const manifest = JSON.stringify({ type: "module", dependencies: { mobula: "file:vendor/mobula" } });
-  const files = { "package.json": manifest, "main.js": MAIN, "hook.js": "globalThis.hook = import.meta.url;", ".env": "" };
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
-  const env = { ...process.env, MOBULA_ADDRESS: `mobula://${gateway.host}`, NODE_SECRET: "of the laptop", NODE_NO_WARNINGS: "1" };
-  const run = (program: string, ...args: string[]) => promisify(execFile)(program, args, { cwd: project, env, timeout: 240_000 });
-  await run("npm", "install", "--no-audit", "--no-fund", "--no-update-notifier");
-  mkdirSync(join(project, "node_modules", "stray"));
+test(
+  "a remote driver sends its project, but neither its packages, its hidden files nor its environment",
+  long("it installs a project twice"),
+  async () => {
+    installPackage(join(project, "vendor", "mobula"));
+    const manifest = JSON.stringify({ type: "module", dependencies: { mobula: "file:vendor/mobula" } });
+    const files = { "package.json": manifest, "main.js": MAIN, "hook.js": "globalThis.hook = import.meta.url;", ".env": "" };
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
+    const env = { ...process.env, MOBULA_ADDRESS: `mobula://${gateway.host}`, NODE_SECRET: "of the laptop", NODE_NO_WARNINGS: "1" };
+    const run = (program: string, ...args: string[]) => promisify(execFile)(program, args, { cwd: project, env, timeout: 240_000 });
+    await run("npm", "install", "--no-audit", "--no-fund", "--no-update-notifier");
+    mkdirSync(join(project, "node_modules", "stray"));
 
-  const { stdout, stderr } = await run(process.execPath, "--import", join(project, "hook.js"), "main.js");
-  const { directory, hook, ...seen } = JSON.parse(/^\{.*/m.exec(stderr)?.[0] ?? stderr);
-  assert.match(directory, /\/\.npm\/[0-9a-f]{32}$/);
-  assert.equal(hook, `file://${directory}/hook.js`);
-  const blocks = [7, 8].map((n) => [3_000_001, n, n]);
-  assert.deepEqual(seen, { files: [], variables: ["unset", "blue"], blocks, actors: 1 });
-  assert.match(stdout, /pid=\d+\) printed on the node/);
-});
+    const { stdout, stderr } = await run(process.execPath, "--import", join(project, "hook.js"), "main.js");
+    const { directory, hook, ...seen } = JSON.parse(/^\{.*/m.exec(stderr)?.[0] ?? stderr);
+    assert.match(directory, /\/\.npm\/[0-9a-f]{32}$/);
+    assert.equal(hook, `file://${directory}/hook.js`);
+    const blocks = [7, 8].map((n) => [3_000_001, n, n]);
+    assert.deepEqual(seen, { files: [], variables: ["unset", "blue"], blocks, actors: 1 });
+    assert.match(stdout, /pid=\d+\) printed on the node/);
+  },
+);
 
 test("more values than there are connections go both ways, and an aborted download harms no other", async () => {
   const cluster = await mobula.init({ address: `ray://${gateway.host}`, project: false });

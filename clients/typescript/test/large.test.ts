@@ -4,13 +4,14 @@ import { test } from "node:test";
 
 import * as mobula from "../src/index.js";
 import { testNode } from "./cluster.js";
-import { eventually } from "./framework.js";
+import { eventually, size } from "./framework.js";
 import * as remote from "./remote.js";
 
-const N = 1_000_000; // numbers, of 8 MB
+const MB = size(2, 8); // the size of one value
+const N = MB * 125_000; // its numbers
 
 test("large values are arguments, results, items and puts, and go when nobody needs them", async () => {
-  const cluster = await testNode({ storeBytes: 256 << 20 });
+  const cluster = await testNode({ storeBytes: (32 * MB) << 20 });
   const numbers = new Float64Array(N).fill(2);
   assert.equal(await mobula.get(remote.sum.remote(numbers)), 2 * N);
   const put = await mobula.put(numbers);
@@ -19,8 +20,8 @@ test("large values are arguments, results, items and puts, and go when nobody ne
   assert.equal(await mobula.get(mobula.pythonFunction("functions", "total").remote(put)), 2 * N);
   assert.equal(await mobula.get(remote.sum.remote(remote.ones.remote(N))), N);
   let sum = 0;
-  for await (const block of remote.blocks.stream(20, 3_000_000)) sum += block.length + (block[0] as number);
-  assert.equal(sum, 20 * 3_000_000 + 190);
+  for await (const block of remote.blocks.stream(20, 3 * N)) sum += block.length + (block[0] as number);
+  assert.equal(sum, 20 * 3 * N + 190);
   for (let i = 0; i < 40; i++) await mobula.get(remote.sum.remote(numbers)); // more than the store holds
   const descriptors = `${process.env.MOBULA_TEST_PROC ?? "/proc"}/${cluster.nodePid}/fd`;
   const segments = () => readdirSync(descriptors).filter((fd) => isSegment(`${descriptors}/${fd}`)).length;

@@ -4,9 +4,11 @@ import { after, before, test } from "node:test";
 import * as mobula from "../src/index.js";
 import { heldBy } from "../src/refs.js";
 import { testNode } from "./cluster.js";
+import { size } from "./framework.js";
 import * as remote from "./remote.js";
 
 const LENGTH = 11_000;
+const COUNT = size(210, 500);
 
 before(() => {
   process.env.MOBULA_JOB_BYTES = "1MiB";
@@ -16,7 +18,7 @@ after(() => mobula.shutdown());
 
 test("a program keeps more small values than its budget and the store, and few copies of them", async () => {
   const puts: mobula.Ref<Float64Array>[] = [];
-  for (let i = 0; i < 500; i++) puts.push(await mobula.put(new Float64Array(LENGTH).fill(i)));
+  for (let i = 0; i < COUNT; i++) puts.push(await mobula.put(new Float64Array(LENGTH).fill(i)));
   const results = puts.map((_, i) => remote.ones.remote(LENGTH + i));
   const copies = () => [...puts, ...results].filter((ref) => heldBy(ref).entry.value).length;
   assert.ok(copies() < 200);

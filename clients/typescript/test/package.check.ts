@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import { checkVersion } from "../src/node.js";
+import { long } from "./framework.js";
 
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -58,7 +59,7 @@ test("the guide can be followed in an empty directory", async (t) => {
   await followGuide(directory, sh, FROM_CHECKOUT);
 });
 
-test("and with the packed packages, which serve modules of both kinds", async (t) => {
+test("and with the packed packages, which serve modules of both kinds", long("it follows the guide a second time"), async (t) => {
   const { directory, sh } = newcomer(t);
   await sh(`node ${FROM_CHECKOUT}/pack.js .`);
   await followGuide(directory, sh, "mobula-*.tgz");

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 
 import * as mobula from "../src/index.js";
 import { lives, TESTS, testNode } from "./cluster.js";
-import { eventually, NodeProcess } from "./framework.js";
+import { eventually, long, NodeProcess } from "./framework.js";
 
 const binary = process.env.MOBULA_BINARY ?? "mobula";
 const run = promisify(execFile);
@@ -66,7 +66,7 @@ test("a program can have a dashboard, and leave a record", async () => {
   await assert.rejects(mobula.init({ address: history, historyDir: history }), { code: "INVALID_ARGUMENT" });
 });
 
-test("a program that fails leaves nothing behind", async () => {
+test("a program that fails leaves nothing behind", long("it starts a program with a node and workers"), async () => {
   const { code } = await program(`
     const { nodePid } = await mobula.init({ numCpus: 1 });
     mobula.pythonFunction("functions", "sleep").remote(60);

@@ -7,6 +7,7 @@ import { runInNewContext } from "node:vm";
 import { replay } from "../src/index.js";
 import { signatureOf } from "../src/replay/signature.js";
 import { readTask, writeTask } from "../src/replay/task-file.js";
+import { long } from "./framework.js";
 import { emptyProject, PACKAGE, project } from "./project.js";
 
 const sample = (language: string) => join(PACKAGE, `../../tests/vectors/saved-tasks/${language}-1.task`);
@@ -67,14 +68,18 @@ await assert.rejects(mobula.replay(digests[0][0], { function: nested }), { messa
 console.log(JSON.stringify(stops));
 `;
 
-test("a replay gets the arguments of the first failure, and Node's inspector stops inside the function", async (t) => {
-  const { directory, sh } = project(t, { "driver.mjs": DRIVER, "replay.mjs": REPLAY });
-  await sh("node driver.mjs > digests.json", { MOBULA_SAVE_FAILED_TASKS: "saved" });
-  const modes = readdirSync(join(directory, "saved")).map((name) => statSync(join(directory, "saved", name)).mode & 0o777);
-  assert.deepEqual(modes, Array(13).fill(0o600));
-  const stops = Array.from({ length: 11 }, (_, seed) => ["hashAndChange", seed]);
-  assert.deepEqual(JSON.parse(await sh("node replay.mjs", { MOBULA_SAVE_FAILED_TASKS: "driver.mjs/below" })), stops);
-});
+test(
+  "a replay gets the arguments of the first failure, and Node's inspector stops inside the function",
+  long("it runs a job and then a debugger"),
+  async (t) => {
+    const { directory, sh } = project(t, { "driver.mjs": DRIVER, "replay.mjs": REPLAY });
+    await sh("node driver.mjs > digests.json", { MOBULA_SAVE_FAILED_TASKS: "saved" });
+    const modes = readdirSync(join(directory, "saved")).map((name) => statSync(join(directory, "saved", name)).mode & 0o777);
+    assert.deepEqual(modes, Array(13).fill(0o600));
+    const stops = Array.from({ length: 11 }, (_, seed) => ["hashAndChange", seed]);
+    assert.deepEqual(JSON.parse(await sh("node replay.mjs", { MOBULA_SAVE_FAILED_TASKS: "driver.mjs/below" })), stops);
+  },
+);
 
 test("the stored sample replays", async () => {
   function* both(items: Int32Array, renamed: number) {

@@ -7,7 +7,7 @@ import { after, afterEach, before, test } from "node:test";
 import * as mobula from "../src/index.js";
 import { TESTS } from "./cluster.js";
 import { bytes, Device, gpus, variables } from "./devices.js";
-import { eventually, NodeProcess } from "./framework.js";
+import { eventually, long, NodeProcess } from "./framework.js";
 
 const program = process.env.MOBULA_BINARY ?? join(TESTS, "../../../bin/mobula");
 const home = mkdtempSync(join(tmpdir(), "mobula-test-"));
@@ -67,7 +67,7 @@ test("workers inherit the environment of their node, and the job's values win", 
   assert.deepEqual(await mobula.get(variables.remote(["AWS_REGION", "HF_TOKEN", "MOBULA_JOIN_TOKEN"])), ["node", "job", "unset"]);
 });
 
-test("a worker sees only its own GPUs, by CUDA's names", async () => {
+test("a worker sees only its own GPUs, by CUDA's names", long("it starts six workers"), async () => {
   await mobula.init({ address });
   const actor = Device.options({ numGpus: 1, numCpus: 0 }).remote();
   const held = await mobula.get(actor.gpus.remote());
@@ -80,6 +80,13 @@ test("a worker sees only its own GPUs, by CUDA's names", async () => {
   assert.equal(large.at(-1), 7);
   const plain = await mobula.get(gpus.remote());
   assert.deepEqual([plain.visible, plain.ids], ["5,GPU-abc", []]);
+});
+
+test("a task sees the GPU that it has reserved", async () => {
+  await mobula.init({ address });
+  const { visible, ids } = await mobula.get(gpus.options({ numGpus: 1 }).remote());
+  assert.match(String(visible), /^(5|GPU-abc)$/);
+  assert.deepEqual(ids, [visible]);
 });
 
 test("a job fails if its program has set an exit code", async (t) => {

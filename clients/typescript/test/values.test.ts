@@ -7,17 +7,20 @@ import { type Packed, pack, packPortable } from "../src/values/write.js";
 import { arbitrary, fingerprint } from "./arbitrary.js";
 import { testNode } from "./cluster.js";
 import { echo, fail, first, yields } from "./echo.js";
+import { size } from "./framework.js";
 
 const noRefs = () => assert.fail("the value has no refs");
 const copied = ({ meta, buffers, refs }: Packed) => ({ meta, buffers: buffers.map((b) => new Uint8Array(b)), refs });
 const roundTrip = (value: unknown) => unpack(copied(pack(value)), noRefs);
+
+const SEEDS = size(600, 3000);
 
 before(() => testNode());
 after(() => mobula.shutdown());
 
 test("a value is read as structuredClone copies it, and its portable form is unchanged", () => {
   let portables = 0;
-  for (let seed = 0; seed < 3000; seed++) {
+  for (let seed = 0; seed < SEEDS; seed++) {
     const value = arbitrary(seed);
     assert.deepEqual(fingerprint(roundTrip(value)), fingerprint(structuredClone(value)), `seed ${seed}`);
     const both = pack(value);
@@ -31,11 +34,11 @@ test("a value is read as structuredClone copies it, and its portable form is unc
     portables++;
     assert.deepEqual([both.meta, both.buffers.slice(0, portable.buffers.length)], [portable.meta, portable.buffers], `seed ${seed}`);
   }
-  assert.ok(portables > 500 && portables < 2500, `${portables} values were portable`);
+  assert.ok(portables > SEEDS / 6 && portables < (SEEDS * 5) / 6, `${portables} values were portable`);
 });
 
 test("that holds for arguments, results, refs and streams", async () => {
-  for (let seed = 0; seed < 100; seed++) {
+  for (let seed = 0; seed < size(20, 100); seed++) {
     const value = seed % 20 === 0 ? [arbitrary(seed), new Float64Array(150_000).fill(seed)] : arbitrary(seed);
     const ref = await mobula.put(value);
     const got = await mobula.get([ref, echo.remote(value), echo.remote(ref), echo.remote(echo.remote(value))]);
@@ -45,7 +48,7 @@ test("that holds for arguments, results, refs and streams", async () => {
 });
 
 test("a damaged JavaScript form is refused, or read as some value", () => {
-  for (let seed = 0; seed < 3000; seed++) {
+  for (let seed = 0; seed < SEEDS; seed++) {
     const packed = copied(pack([undefined, arbitrary(seed)]));
     const form = packed.buffers.at(-2) as Uint8Array;
     form[seed % form.length] = seed % 31;

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/codegen/schema"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // project is the directory of changes.txtar, with its stubs generated and its programs built.
@@ -112,12 +113,16 @@ func TestStubsOfEachLanguageDetectChangedModules(t *testing.T) { //nolint:tparal
 		"a parameter in TypeScript":  {"text: string", "text: number", "words.js", "stubs:  shout(text text) text\n  served: shout(text float) text"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "a field that must be given" {
+				long.Test(t, "it runs each driver twice")
+			}
 			p.deploy(t, c.old, c.now)
 			p.drive(t, "", "connect: ", c.file, c.want)
 			p.drive(t, "1", "call: ", c.file, c.want)
 		})
 	}
 	t.Run("a module without a schema is checked by its names", func(t *testing.T) {
+		long.Test(t, "it runs each driver again")
 		p.deploy(t, "shout", "yell")
 		if err := os.Remove(filepath.Join(p.dir, "js", "words.js.schema.json")); err != nil {
 			t.Fatal(err)
