@@ -95,7 +95,7 @@ remote-test-go: $(GO_TEST_NEEDS) ## Run the Go tests in both ways. tests/integra
 .PHONY: remote-test-typescript
 remote-test-typescript: python typescript go-actors cutproxy ## Do the same for TypeScript. test/remote-suite.ts lists the tests that are left out.
 	@cd clients/typescript && node_modules/.bin/tsc --noCheck && for network in plain cut; do \
-	  $(NODE_TEST) $(NODE_OFFLINE) node build/test/remote-suite.js $$network; \
+	  $(LONG) $(NODE_TEST) $(NODE_OFFLINE) node build/test/remote-suite.js $$network; \
 	done
 
 .PHONY: portable-test
@@ -123,7 +123,7 @@ portable-test-go: $(GO_TEST_NEEDS) portable-build ## Do the same for Go. tests/i
 .PHONY: portable-test-typescript
 portable-test-typescript: python typescript portable-build ## Do the same for TypeScript.
 	@go build -tags portable -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
-	@$(NODE_TEST) $(NODE_OFFLINE) $(WITHOUT_LINUX) npm --prefix clients/typescript run --silent test
+	@$(LONG) $(NODE_TEST) $(NODE_OFFLINE) $(WITHOUT_LINUX) npm --prefix clients/typescript run --silent test
 
 .PHONY: macos-check
 macos-check: python ## Vet the Go code, and check the types of the Python client, as they are on macOS.
@@ -239,6 +239,10 @@ ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own
 ray-conformance-%: $(RAY_NEEDS) ## Run a quarter of the conformance suite on real Ray. % is 1 to 4.
 	@CONFORMANCE_BACKEND=ray $(PYTHON_WITH_RAY) $(PYTEST) -c /dev/null --rootdir clients/python --timeout 300 \
 	  $(or $(shell ls clients/python/tests/conformance/test_*.py | awk 'NR % 4 + 1 == "$*"'),$(error there is no target $@))
+
+.PHONY: typescript-extended
+typescript-extended: ## Run typescript-test and npm-test with their long tests.
+	@$(LONG) $(MAKE) --keep-going typescript-test npm-test
 
 .PHONY: typescript-long
 typescript-long: python typescript ## Install the npm package from a git URL, beside other versions of its dependencies, and in Next.js.

@@ -13,6 +13,8 @@ REPORT = $(if $(MOBULA_TEST_REPORTS),"$$(mktemp "$$MOBULA_TEST_REPORTS/$@.XXXXXX
 
 # The tests must not join the user's nodes, and the user's programs must not find the nodes of tests.
 ALONE = MOBULA_ADDRESS= RAY_ADDRESS= XDG_STATE_HOME="$(CURDIR)/.bin/state"
+# This variable adds the long tests of Go and TypeScript to the quick ones.
+LONG := MOBULA_TEST_LONG=1
 WITH_BINARY = MOBULA_BINARY="$(CURDIR)/bin/mobula"
 # Programs that the tests build link twice as fast without debug information.
 FAST_LINK = GOFLAGS="$(GOFLAGS) -ldflags=-w"
@@ -34,7 +36,7 @@ NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" J
 GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(FAST_LINK) \
   gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --junitfile $(REPORT) -- \
   -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
-GO_LONG_TEST = MOBULA_TEST_LONG=1 $(GO_TEST)
+GO_LONG_TEST = $(LONG) $(GO_TEST)
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
 go-test tools-test race-test types-test stress: export GO_BUILD = go build
 # The property tests draw the same examples in every run. Only `make slow` looks for new ones.
@@ -45,6 +47,20 @@ unit go-test tools-test race-test: export RAPID_SEED ?= 1
 NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|deploy|docs|importrules|manyjobs|newuser|serving))(/|$$)
 # Tests that spend their time in the compiler or in other processes. Only `make slow` runs them under the race detector.
 NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newuser|servers))(/|$$)
+# Packages without goroutines, in which the race detector can find nothing. In CI, only `make test` runs them.
+SEQUENTIAL := agent/(authority|authz|doctor|gpu)|mobula/internal/executable|controlplane/(placement|state)|autoscaler/decision|jobs/submission
+SEQUENTIAL := $(SEQUENTIAL)|internal/(accelerator|archive|autoscaling|cause|contract|descriptor|errorvalue|exposition|files|labels|lockholder)
+SEQUENTIAL := $(SEQUENTIAL)|internal/(machine|resume|smallsort|spelling|textfile|version|yamlfile)|nodemanager/(activity|bundleplan|codedigest)
+SEQUENTIAL := /($(SEQUENTIAL)|nodemanager/(errorreason|lifecycle|location|ownership|ownertransfer|reconstruction|resource|scheduler|standby))$$
+# Packages that CI runs only under the race detector, so that it does not link and run them twice. `make test` has the rest of the runtime.
+RACE_ONLY := services|tests/(framework|integration|replay)|agent/(failover|fault|raynode|transport)|nodemanager/(artifact|oom|stateapi|workerpool)
+RACE_ONLY := /mobula/($(RACE_ONLY)|internal/(interpreter|logdir|raytoken|registry|stacks|takeover|telemetry|tlsbatch|workdir))(/|$$)
+# Tests that compute for seconds under the race detector. `make test` runs them without it, and go-long-* with it.
+COMPUTING_TESTS := TestSimulation|TestHistoryOfStaleReadsIsRefused|TestWhatIsReadBelongsToTheReader|TestLargePlacementGroupsWorkOrFailAtOnce
+# The tests of tests/integration that `make test` runs too: those of tasks, actors and streams.
+BASIC_TESTS = $(shell grep -hoE '^func Test\w+' $(patsubst %,tests/integration/%_test.go,task actor stream) | cut -c 6- | paste -sd '|' -)
+# The tests of tests/languages that generate stubs and run type checkers.
+TYPE_TESTS := TestTheDeclaredTypeArrives|TestTheTypedCallsOfTheReadme
 # The packages of PKG, the slowest first. They wait much of the time, and the others then fill both cores until the end.
 SLOWEST := /(tests/(integration|servers|languages|newuser)|cmd/mobula|cmd/mobula-gen|go/mobula|replica|telemetry|nodemanager/(service|workerpool))$$
 PACKAGES = go list $(PKG) | awk '$$0 ~ "$(SLOWEST)" { print; next } { rest = rest $$0 "\n" } END { printf "%s", rest }'
@@ -62,7 +78,8 @@ stress: python typescript ## Repeat tests under CPU load: TEST=PATH [RUN=PATTERN
 .PHONY: go-test
 go-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the runtime and the Go client, including those that call Python and TypeScript.
 	@echo "==> go test"
-	@$(GO_TEST) -skip TestTheDeclaredTypeArrives $$($(PACKAGES) | grep -vE '$(NOT_RUNTIME)') $(call label,go)
+	@$(GO_TEST) -skip '$(TYPE_TESTS)' $$($(PACKAGES) | awk '$$0 ~ "$(SEQUENTIAL)" || $$0 !~ "$(NOT_RUNTIME)|$(RACE_ONLY)"') $(call label,go)
+	@$(if $(filter ./...,$(PKG)),$(GO_TEST) -run '^($(BASIC_TESTS))$$' ./tests/integration $(call label,go))
 
 .PHONY: tools-test
 tools-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of the generator, the docs, a new user's module, the benchmark and the import rules.
@@ -90,7 +107,7 @@ go-actors: build
 	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
 
 .PHONY: typescript-test
-typescript-test: python typescript go-actors ## Run the tests of the TypeScript client, against a node with Python and Go workers.
+typescript-test: python typescript go-actors ## Run the quick tests of the TypeScript client, against a node with Python and Go workers.
 	@echo "==> node --test: $$(node --version)"
 	@$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test $(call label,typescript)
 
