@@ -2,8 +2,13 @@ package main
 
 import (
 	"bytes"
+	"os"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 const want = `30 went from Ann to Bob: Ann has 70, Bob has 80
 after 100 more transfers there is 150

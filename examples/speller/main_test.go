@@ -6,9 +6,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 func TestWordsAreCorrected(t *testing.T) {
 	t.Parallel()

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"os"
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 func TestBothSearchesFindAGoodRate(t *testing.T) {
 	t.Parallel()
-	ctx, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"))
+	ctx, stop, err := mobula.Init(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

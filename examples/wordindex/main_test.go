@@ -12,7 +12,10 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
+
+func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
 
 // sources writes files into a temporary folder, and returns the folder.
 func sources(t *testing.T, files map[string]string) string {
@@ -56,7 +59,7 @@ func lockSession(t *testing.T) {
 func open(t *testing.T) context.Context {
 	t.Helper()
 	lockSession(t)
-	ctx, stop, err := mobula.Init(t.Context(), mobula.WithAddress("local"))
+	ctx, stop, err := mobula.Init(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -142,6 +142,7 @@ func rebuildBeneath(t *testing.T, m *module.Module) {
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("the program ended: %v", err)
 	}
+	m.Replace(t, "main.go", `"farewell, "`, `"welcome, "`) // The later steps also run without this one.
 }
 
 // interrupt presses Ctrl-C: once in a program that does not know of it, once in one that finishes its work first.
@@ -241,7 +242,7 @@ func stale(t *testing.T, m *module.Module) {
 
 func small(t *testing.T, m *module.Module) {
 	t.Helper()
-	m.Replace(t, "main.go", `"farewell, "`, `"so long, "`)
+	m.Replace(t, "main.go", `"welcome, "`, `"so long, "`)
 	// The empty -ldflags restores the debug information, which a user's program has.
 	begun := time.Now()
 	m.Go(t, "build", "-ldflags=", "-o", "app", ".")

@@ -13,7 +13,7 @@ type skipRecorder struct {
 
 func (r *skipRecorder) Skipf(format string, args ...any) { r.reason = fmt.Sprintf(format, args...) }
 
-func TestOnlyTheVariableEnablesLongTests(t *testing.T) {
+func TestOnlyTheVariableEnablesLongTests(t *testing.T) { //nolint:paralleltest // It sets a variable of the process.
 	const skipped = "it waits: set MOBULA_TEST_LONG=1 to run it" // .ci/allowed-skips.toml depends on these words.
 	for _, c := range []struct{ value, size, reason string }{{"", "quick", skipped}, {"0", "quick", skipped}, {"1", "long", ""}} {
 		t.Setenv(Variable, c.value)
