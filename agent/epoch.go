@@ -78,26 +78,31 @@ func (a *Agent) forgetMembers(ctx context.Context) error {
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	return a.markDead(ctx, mobulav1.CauseKind_CAUSE_KIND_CRASHED, "its head was restarted without a port for other nodes", left...)
+	return markDead(ctx, a.records, false, mobulav1.CauseKind_CAUSE_KIND_CRASHED, "its head was restarted without a port for other nodes", left...)
 }
 
 // recordShutdown tells the control plane that this epoch of the node shut down cleanly.
 func (a *Agent) recordShutdown(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	if err := a.markDead(ctx, mobulav1.CauseKind_CAUSE_KIND_EXITED, "the node was shut down", a.refOf()); err != nil {
+	return RecordShutdown(ctx, a.records, a.refOf(), a.cluster != nil)
+}
+
+// RecordShutdown tells a control plane that an epoch of a node shut down cleanly. inCluster is false for a standalone node.
+func RecordShutdown(ctx context.Context, cp mobulav1.ControlPlaneServiceClient, ref *mobulav1.NodeRef, inCluster bool) error {
+	if err := markDead(ctx, cp, inCluster, mobulav1.CauseKind_CAUSE_KIND_EXITED, "the node was shut down", ref); err != nil {
 		return fmt.Errorf("record the node's shutdown: %w", err)
 	}
 	return nil
 }
 
-// markDead marks the given epochs of nodes dead.
-func (a *Agent) markDead(ctx context.Context, kind mobulav1.CauseKind, why string, nodes ...*mobulav1.NodeRef) error {
+// markDead marks the given epochs of nodes dead. With drain, it first marks them as draining, so that their actors use no restarts.
+func markDead(ctx context.Context, cp mobulav1.ControlPlaneServiceClient, drain bool, kind mobulav1.CauseKind, why string, nodes ...*mobulav1.NodeRef) error {
 	var client [16]byte
 	_, _ = rand.Read(client[:]) // never fails: crypto/rand ends the process instead
 	b := &mobulav1.Batch{ClientId: client[:]}
 	for _, ref := range nodes {
-		if kind == mobulav1.CauseKind_CAUSE_KIND_EXITED && a.cluster != nil { // The control plane counts no restarts for the actors of a draining node.
+		if drain {
 			b.Commands = append(b.Commands, &mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref}}})
 		}
 		dead := &mobulav1.MarkNodeDead{Ref: ref, Cause: &mobulav1.Cause{Kind: kind, Message: why, Node: ref}}
@@ -106,7 +111,7 @@ func (a *Agent) markDead(ctx context.Context, kind mobulav1.CauseKind, why strin
 	for i, c := range b.GetCommands() {
 		c.Sequence = uint64(i + 1)
 	}
-	resp, err := a.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
+	resp, err := cp.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,8 @@
 //	authority   on a server: the key and the root certificate of the cluster
 //	join-token  on a server: the cluster's first join token
 //
-// See package transport for the connections between nodes, and package failover for how a node chooses a server.
+// See package transport for the connections between nodes, package failover for how a node chooses a server, and package
+// heartbeat for the lease.
 package cluster
 
 import (
@@ -30,13 +31,13 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/failover"
+	"github.com/mobula-dev/mobula/agent/heartbeat"
 	"github.com/mobula-dev/mobula/agent/transport"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/nodemanager/service"
@@ -204,7 +205,7 @@ func (c *cluster) Connect(ctx context.Context, local *grpc.ClientConn) (_ grpc.C
 
 // fetchServers asks for the addresses of all servers before a member becomes ready. If that fails, the first heartbeat supplies them.
 func (c *cluster) fetchServers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	ctx, cancel := context.WithTimeout(ctx, heartbeat.Timeout)
 	defer cancel()
 	if answer, err := clusterv1.NewAccessServiceClient(c.control).Probe(ctx, new(clusterv1.ProbeRequest)); err == nil {
 		c.learn(answer.GetServers())
@@ -279,9 +280,8 @@ func (c *cluster) NewNode(cfg service.Config) (*service.Node, error) {
 	if c.server != nil {
 		labels[roleLabel] = "head"
 	}
-	labels[lease.Label], cfg.ExtraLease = c.lease.String(), c.lease-lease.Shortest
-	cfg.Network, cfg.NetworkAddress, cfg.Labels = c, c.address, labels
-	cfg.ClusterID, cfg.HeartbeatInterval = c.identity.ClusterID(), heartbeatInterval
+	cfg.Network, cfg.NetworkAddress, cfg.Labels, cfg.ClusterID = c, c.address, labels, c.identity.ClusterID()
+	heartbeat.Configure(&cfg, c.lease)
 	return service.New(cfg)
 }
 
@@ -314,7 +314,7 @@ func (c *cluster) Serve(node *service.Node, state *stateapi.Server, hasLeader bo
 	if hasLeader { // When a node reports that it is ready, all other nodes must be able to see its resources.
 		select {
 		case <-heard:
-		case <-time.After(heartbeatTimeout):
+		case <-time.After(heartbeat.Timeout):
 		}
 	}
 }

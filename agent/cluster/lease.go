@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/heartbeat"
 	"github.com/mobula-dev/mobula/agent/transport"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	"github.com/mobula-dev/mobula/internal/lease"
@@ -55,9 +56,22 @@ func firstLease(leases ...time.Duration) time.Duration {
 	return min(max(cmp.Or(cmp.Or(leases...), lease.Default), lease.Shortest), lease.Longest)
 }
 
-// grantedLease returns how much of its own lease a node may use if the servers promise to wait for the given time.
-func grantedLease(own, promised time.Duration) time.Duration {
-	return min(own, max(promised-lease.Margin, lease.Shortest))
+// runHeartbeats sends heartbeats until ctx is done. It stops the node if the node was declared dead or its lease has expired.
+func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
+	sender := heartbeat.Sender{
+		Ref: c.ref, Node: c.node.Membership(), Control: c.control, Lease: c.lease, OutageTimeout: c.cfg.OutageTimeout, Server: c.server != nil,
+		Learn: c.learn, Replaced: c.replaced.Load, Log: c.log,
+	}
+	why := sender.Run(ctx, heard)
+	switch {
+	case why == nil:
+		return
+	case c.server != nil && len(c.control.Voters()) > 1:
+		why = fmt.Errorf("%w; %w", why, ErrRestart)
+	case c.node.Membership().Draining():
+		why = fmt.Errorf("%w; %w", why, errDraining)
+	}
+	c.lose(why)
 }
 
 // applyLease makes the connection of a link last as long as the lease, because the actors of a link stop with it. Other connections fail early

@@ -13,6 +13,10 @@ import (
 // Forever is a timeout that does not expire.
 const Forever = 100 * 365 * 24 * time.Hour
 
+// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. A Runner then opens the
+// agent again.
+var ErrRestart = errors.New("the server continues, and its node restarts with a new epoch")
+
 // errDraining is part of the error of a node that was about to leave its cluster anyway.
 var errDraining = errors.New("it was being drained, so it does not join again")
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/agent/authority"
+	"github.com/mobula-dev/mobula/agent/heartbeat"
 	"github.com/mobula-dev/mobula/agent/transport"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
@@ -259,9 +260,9 @@ func advise(err error) error {
 // awaitKnown waits until every node has sent a heartbeat, whose response names this server. Once this server reports that it is ready, the
 // cluster must survive the loss of another server.
 func (s *server) awaitKnown(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 3*heartbeatInterval)
+	ctx, cancel := context.WithTimeout(ctx, 3*heartbeat.Interval)
 	defer cancel()
-	for began := time.Now(); ctx.Err() == nil; time.Sleep(loadInterval) {
+	for began := time.Now(); ctx.Err() == nil; time.Sleep(heartbeat.Interval / 20) {
 		waited := time.Since(began)
 		got, err := s.cluster.records.GetLoads(ctx, new(mobulav1.GetLoadsRequest))
 		behind := func(l *mobulav1.NodeLoad) bool { return time.Duration(l.GetAgeNs()) > waited }

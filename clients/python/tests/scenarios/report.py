@@ -49,7 +49,7 @@ writes the page.
 Further tests check the rules of [What survives a failure](../clusters/failures.md):
 
 * [killed, paused and unreachable members](../../tests/integration/cluster_loss_test.go), also
-  [under load](../../tests/integration/cluster_storm_test.go), and [suspended machines](../../agent/cluster/heartbeat_test.go)
+  [under load](../../tests/integration/cluster_storm_test.go), and [suspended machines](../../agent/heartbeat/heartbeat_test.go)
 * [the failover of servers](../../tests/servers/failover_test.go), [damaged logs](../../tests/servers/membership_test.go) and
   [the loss of the only server](../../cmd/mobula/cluster_test.go)
 * [ownership transfer](../../clients/python/tests/cluster/test_cluster_ownership_transfer.py)

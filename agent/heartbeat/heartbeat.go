@@ -1,10 +1,12 @@
-package cluster
+// Package heartbeat sends a node's heartbeats, renews its lease, and decides when the node must stop. ADR 34 has the protocol.
+package heartbeat
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -12,23 +14,26 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/mobula-dev/mobula/agent/failover"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/lease"
+	"github.com/mobula-dev/mobula/nodemanager/service"
 )
 
 const (
-	// heartbeatInterval is the time between heartbeats. loadInterval is how often a busy node checks whether its free resources have
-	// changed.
-	heartbeatInterval, loadInterval = time.Second, 50 * time.Millisecond
-	// heartbeatTimeout limits one heartbeat call.
-	heartbeatTimeout = 2 * time.Second
+	// Interval is the time between heartbeats.
+	Interval = time.Second
+	// loadInterval is how often a busy node checks whether its free resources have changed.
+	loadInterval = 50 * time.Millisecond
+	// Timeout limits one heartbeat call.
+	Timeout = 2 * time.Second
 	// workersMargin is how much longer than the lease workers keep running if the node is stopped or hangs. It is slightly longer than the
 	// node takes to kill them itself.
 	workersMargin = lease.Margin / 4
 	// leaseOfSoleServer is effectively unlimited, because no other server could reschedule the node's work. The guard's clock overflows
 	// after 24 days.
 	leaseOfSoleServer = 20 * 24 * time.Hour
-	// outageTimeout is the default of agent.Config.OutageTimeout.
+	// outageTimeout is the default of Sender.OutageTimeout.
 	outageTimeout = 5 * time.Minute
 )
 
@@ -61,61 +66,80 @@ func (l load) units(name string) int64 {
 	return 0
 }
 
-// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. A Runner then opens the
-// agent again.
-var ErrRestart = errors.New("the server continues, and its node restarts with a new epoch")
+// Sender sends the heartbeats of one epoch of a node.
+type Sender struct {
+	// Ref identifies the epoch.
+	Ref *mobulav1.NodeRef
+	// Node is the node whose load is reported, and whose workers have the lease.
+	Node service.Membership
+	// Control is the node's connection to the servers.
+	Control *failover.Conn
+	// Lease is the lease in the node's record.
+	Lease time.Duration
+	// OutageTimeout is how long the node keeps its lease while it is certain that there is no leader. 0 means five minutes.
+	OutageTimeout time.Duration
+	// Server says that the node is a server of the control plane.
+	Server bool
+	// Learn is called with the addresses of the servers in each answer. It must pass them to Control.
+	Learn func(servers []string)
+	// Replaced reports whether the head has started a new cluster.
+	Replaced func() bool
+	// Log is the node's logger.
+	Log *slog.Logger
+}
 
-// runHeartbeats sends heartbeats with the node's free resources until ctx is done. It stops the node if the node was declared dead or its
-// lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
-func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
-	p := heartbeater{lease: lease.Shortest, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
-	c.extend(&p, p.heard)
-	p.now.free, p.now.queued = c.node.Membership().Load()
+// Configure enters a lease into the configuration of a node manager that will send heartbeats. cfg.Labels must not be nil.
+func Configure(cfg *service.Config, length time.Duration) {
+	cfg.Labels[lease.Label], cfg.ExtraLease, cfg.HeartbeatInterval = length.String(), length-lease.Shortest, Interval
+}
+
+// Run sends heartbeats with the node's free resources until ctx is done, and then returns nil. It returns an error if the node must stop,
+// because it was declared dead or its lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
+// Once the control plane knows the node, Run calls heard repeatedly.
+func (s *Sender) Run(ctx context.Context, heard func()) error {
+	p := heartbeater{lease: lease.Shortest, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: !s.Server}
+	s.extend(&p, p.heard)
+	p.now.free, p.now.queued = s.Node.Load()
 	p.idle = p.now
 	var why error
 	for why == nil && ctx.Err() == nil {
 		if p.wake(suspended()); p.due() {
-			why = c.sendHeartbeat(ctx, &p)
+			why = s.send(ctx, &p)
 		}
 		if p.known {
 			heard()
 		}
 		if why == nil {
-			why = c.pollLoad(ctx, &p)
+			why = s.pollLoad(ctx, &p)
 		}
 	}
 	if ctx.Err() != nil {
-		return
+		return nil //nolint:nilerr // The caller has stopped the heartbeats.
 	}
-	if c.server != nil && len(c.control.Voters()) > 1 {
-		why = fmt.Errorf("%w; %w", why, ErrRestart)
-	} else if c.node.Membership().Draining() {
-		why = fmt.Errorf("%w; %w", why, errDraining)
-	}
-	c.lose(why)
+	return why
 }
 
 // pollLoad waits until the node's load is due to be read, and reads it. It returns an error if the node must stop.
-func (c *cluster) pollLoad(ctx context.Context, p *heartbeater) error {
+func (s *Sender) pollLoad(ctx context.Context, p *heartbeater) error {
 	paused := time.Now()
 	select {
 	case <-time.After(p.pause()):
-	case <-c.node.Membership().Reserved():
+	case <-s.Node.Reserved():
 		p.behind = true
 	case <-ctx.Done():
 	}
-	p.now.free, p.now.queued = c.node.Membership().Load()
+	p.now.free, p.now.queued = s.Node.Load()
 	return p.leaseExpired(paused)
 }
 
 // extend renews the leases of the node and of its workers, counting from the given time.
-func (c *cluster) extend(p *heartbeater, from time.Time) {
+func (s *Sender) extend(p *heartbeater, from time.Time) {
 	p.heard = from
 	length := leaseOfSoleServer
 	if p.bound {
 		length = p.lease + workersMargin
 	}
-	c.node.Membership().Lease(length - time.Since(from))()
+	s.Node.Lease(length - time.Since(from))()
 }
 
 // leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one pause ago. The
@@ -151,7 +175,7 @@ func (p *heartbeater) wake(suspended time.Duration) {
 
 // due reports whether a heartbeat should be sent now.
 func (p *heartbeater) due() bool {
-	return p.behind || !p.now.near(p.reported, p.idle) || time.Since(p.heard) >= heartbeatInterval
+	return p.behind || !p.now.near(p.reported, p.idle) || time.Since(p.heard) >= Interval
 }
 
 // pause returns how long to wait before reading the load again. A busy node may free resources at any time.
@@ -159,65 +183,70 @@ func (p *heartbeater) pause() time.Duration {
 	if p.behind || !p.now.same(p.idle) {
 		return loadInterval
 	}
-	return heartbeatInterval
+	return Interval
 }
 
-// sendHeartbeat sends one heartbeat. It returns an error if the node must stop.
-func (c *cluster) sendHeartbeat(ctx context.Context, p *heartbeater) error {
+// send sends one heartbeat. It returns an error if the node must stop.
+func (s *Sender) send(ctx context.Context, p *heartbeater) error {
 	sent := time.Now()
 	if !p.bound {
 		p.heard = sent
 	}
-	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(heartbeatTimeout), p.heard.Add(p.lease)))
+	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(Timeout), p.heard.Add(p.lease)))
 	defer cancel()
-	answer, err := c.records.Beat(ctx, &mobulav1.BeatRequest{Ref: c.ref, Free: p.now.free, Queued: p.now.queued})
+	answer, err := mobulav1.NewControlPlaneServiceClient(s.Control).Beat(ctx, &mobulav1.BeatRequest{Ref: s.Ref, Free: p.now.free, Queued: p.now.queued})
 	p.behind = err != nil
-	switch s := status.Convert(err); s.Code() {
+	switch result := status.Convert(err); result.Code() {
 	case codes.OK:
-		granted := grantedLease(c.lease, time.Duration(answer.GetLeaseNs()))
-		if granted < c.lease && (granted != p.lease || !p.known) {
-			c.log.Info("the lease is shortened while a server is joining or has an earlier version", "lease", granted)
+		granted := grantedLease(s.Lease, time.Duration(answer.GetLeaseNs()))
+		if granted < s.Lease && (granted != p.lease || !p.known) {
+			s.Log.Info("the lease is shortened while a server is joining or has an earlier version", "lease", granted)
 		}
 		p.reported, p.known, p.lease = p.now, true, granted
-		c.learn(answer.GetServers())
+		s.Learn(answer.GetServers())
 	case codes.NotFound: // At first, the node's registration may still be in progress.
 		if p.known {
 			return errors.New("the cluster no longer knows this node")
 		}
 	case codes.FailedPrecondition:
-		return errors.New(s.Message())
+		return errors.New(result.Message())
 	default:
-		return cmp.Or(p.leaseExpired(sent), c.unanswered(p, s))
+		return cmp.Or(p.leaseExpired(sent), s.unanswered(p, result))
 	}
-	p.bound = c.server == nil || len(c.control.Voters()) > 1
+	p.bound = !s.Server || len(s.Control.Voters()) > 1
 	p.answered = sent
-	c.extend(p, sent)
+	s.extend(p, sent)
 	return nil
 }
 
 // unanswered handles a failed heartbeat, and returns an error if the node must stop. While it is certain that there is no leader, nobody
 // can declare the node dead, so the node keeps its lease and its work.
-func (c *cluster) unanswered(p *heartbeater, s *status.Status) error {
-	if c.replaced.Load() && len(c.control.Voters()) < 2 {
-		return fmt.Errorf("the head at %s has started a new cluster", c.control.Address())
+func (s *Sender) unanswered(p *heartbeater, failure *status.Status) error {
+	if s.Replaced() && len(s.Control.Voters()) < 2 {
+		return fmt.Errorf("the head at %s has started a new cluster", s.Control.Address())
 	}
-	outage := c.control.Outage()
-	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease && time.Since(p.answered) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
-		c.extend(p, outage.Certain)
+	outage := s.Control.Outage()
+	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease && time.Since(p.answered) < cmp.Or(s.OutageTimeout, outageTimeout) {
+		s.extend(p, outage.Certain)
 	}
 	if !p.bound || time.Since(p.heard) < p.lease {
 		return nil
 	}
 	who := "the control plane"
-	if len(c.control.Voters()) < 2 {
-		who = "the head at " + c.control.Address()
+	if len(s.Control.Voters()) < 2 {
+		who = "the head at " + s.Control.Address()
 	}
 	why := fmt.Sprintf("%s has not answered for %v", who, time.Since(p.answered).Round(100*time.Millisecond))
-	if s.Code() != codes.DeadlineExceeded {
-		cause, _, _ := strings.Cut(s.Message(), ". ") // The later sentences say what still works.
+	if failure.Code() != codes.DeadlineExceeded {
+		cause, _, _ := strings.Cut(failure.Message(), ". ") // The later sentences say what still works.
 		why += ": " + cause
 	}
 	return errors.New(why)
+}
+
+// grantedLease returns how much of its own lease a node may use if the servers promise to wait for the given time.
+func grantedLease(own, promised time.Duration) time.Duration {
+	return min(own, max(promised-lease.Margin, lease.Shortest))
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -1,4 +1,4 @@
-package cluster
+package heartbeat
 
 import (
 	"testing"
@@ -34,9 +34,9 @@ func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := heartbeater{lease: lease.Shortest, heard: time.Now(), suspended: time.Hour}
 		p.reported = p.now
-		time.Sleep(heartbeatInterval / 2)
+		time.Sleep(Interval / 2)
 		p.wake(time.Hour + time.Second)
-		if p.due() || time.Since(p.heard) != heartbeatInterval/2 {
+		if p.due() || time.Since(p.heard) != Interval/2 {
 			t.Errorf("after a nap: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 		p.wake(2 * time.Hour)

@@ -1,6 +1,6 @@
 //go:build !linux || portable
 
-package cluster
+package heartbeat
 
 import "time"
 
