@@ -92,6 +92,8 @@ type Config struct {
 	// CollectHandles makes the node ask Go programs to collect garbage while work waits, so that the actors that they have dropped stop.
 	CollectHandles bool
 
+	// inMemory is Simulation.InMemory.
+	inMemory bool
 	// adjustLimits lets a test change the limits before the node starts; nil changes nothing.
 	adjustLimits func(*limits)
 }

@@ -103,43 +103,11 @@ func (w *world) locked(f func(n *Node)) { w.n.loop.locked(func() { f(w.n) }) }
 
 // leftovers describes the state that a node still keeps. It is empty if the node is in its initial state.
 func leftovers(n *Node) string {
+	if left := Leftovers(n); left != "" {
+		return left
+	}
 	n.loop.mu.Lock()
 	defer n.loop.mu.Unlock()
-	l := n.sched.Ledger()
-	for i := range l.Columns() {
-		if c := columnOf(i); l.Free(c) != l.Total(c) {
-			return fmt.Sprintf("of %s %d are free, not %d", l.Name(c), l.Free(c), l.Total(c))
-		}
-	}
-	used := 0
-	for _, s := range n.running.slots() {
-		if s.task != nil {
-			used++
-		}
-	}
-	store := n.store.Stats()
-	counts := []struct {
-		what string
-		n    int
-	}{
-		{"objects", n.dir.Len()}, {"sessions", len(n.loop.sessions)}, {"jobs", len(n.jobs.byID)}, {"actors", len(n.actors.byID)},
-		{"workers", len(n.workers.byID)}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
-		{"tracked values", len(n.locations.byID)}, {"downloads", len(n.locations.downloads)}, {"holds at lenders", len(n.remote.lenders)},
-		{"placement groups", len(n.groups.byID) - len(n.groups.removedDetached)},
-	}
-	for _, c := range counts {
-		if c.n != 0 {
-			why := fmt.Sprintf("%d %s are left", c.n, c.what)
-			for o := range n.dir.All() {
-				sessions, internal := o.Holders()
-				why += fmt.Sprintf("; object %v, held by sessions %v and %d times by the node, value %v", o.ID, sessions, internal, o.Value())
-			}
-			for _, a := range n.actors.byID {
-				why += fmt.Sprintf("; actor %s: %v, alias %v, no handles %v, its object is live %v, its creation is done %v", a, a.State(), a.route.alias != nil, a.Unreachable(), a.creation.first.Live(), a.creation.Done())
-			}
-			return why
-		}
-	}
 	return unsettledCounts(n)
 }
 
@@ -346,7 +314,7 @@ func (x *proc) PID() int { return x.pid }
 func (x *proc) Secret() takeover.Secret { return x.secret }
 
 // Conn implements process.
-func (x *proc) Conn() *net.UnixConn { return x.near }
+func (x *proc) Conn() net.Conn { return x.near }
 
 // Served implements process.
 func (x *proc) Served() {}

@@ -122,7 +122,9 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		n.workers.usePool(pool)
 		n.loop.goBackground(n.recorder.Run)
 		n.loop.goBackground(n.runControlEffects)
-		n.loop.goBackground(n.usage.run)
+		if !n.cfg.inMemory {
+			n.loop.goBackground(n.usage.run)
+		}
 		n.loop.goBackground(n.limitWarner.run)
 		n.loop.goBackground(n.problems.run)
 		if n.cfg.GPUMonitor != nil {
@@ -218,7 +220,7 @@ func openPool(n *Node) (processes, error) {
 		inherit = workerpool.MinimalInheritEnv()
 	}
 	p, err := workerpool.Open(workerpool.Config{
-		Notify: func(e workerpool.Event) { n.processEvent(e.Process, e.Exit) },
+		Notify: func(e workerpool.Event) { n.processEvent(poolProcess{e.Process}, e.Exit) },
 		Log:    n.output.onLine, Logs: n.cfg.Logs, Logger: n.cfg.Logger, OwnProcess: n.cfg.OwnProcess, InheritEnv: inherit,
 		StartBackoffMax: startBackoffMax, ProcessesMax: n.cfg.processesMax(), Dir: n.directory(),
 	})

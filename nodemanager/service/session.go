@@ -25,7 +25,7 @@ type session struct {
 	unpins     bool // the client sends one Unpin for every pin
 	goodbye    bool // the client has announced that it closes the session
 
-	noDescriptors bool // the client cannot receive descriptors, and this node is portable
+	noDescriptors bool // the client cannot receive descriptors, and this node is portable or simulated
 
 	stopped           *jobStoppedError // set once a driver has been told that its job is stopped
 	failure           string           // the unhandled error with which a driver has closed the session

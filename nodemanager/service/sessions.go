@@ -123,7 +123,7 @@ func (ss *sessionServer) hello(s *session) error {
 		}
 	}
 	s.onHello(h)
-	s.noDescriptors = !platform.Linux && h.GetNoDescriptors()
+	s.noDescriptors = (!platform.Linux || ss.cfg.inMemory) && h.GetNoDescriptors()
 	ss.loop.beginEvent()
 	defer ss.loop.unlock()
 	if ss.loop.closing() {
@@ -157,7 +157,7 @@ func (ss *sessionServer) admit(s *session, h *mobulav1.Hello) error {
 	if s.link != nil && h.GetRole() == mobulav1.Role_ROLE_NODE {
 		return nil // The peer's certificate has authenticated it.
 	}
-	if err := SamePeer(s.conn.NetConn()); err != nil {
+	if err := SamePeer(s.conn.NetConn()); err != nil && !ss.cfg.inMemory {
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "run the program as the user who started the node", "%v", err)
 	}
 	var want []byte

@@ -11,12 +11,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// process is a worker process: a *workerpool.Process, or a fake in tests.
+// process is a worker process: a poolProcess, or a fake in tests.
 type process interface {
 	Worker() id.Worker
 	PID() int
 	Secret() takeover.Secret
-	Conn() *net.UnixConn
+	Conn() net.Conn
 	Served()
 	Orphaned() bool
 	Signal()
@@ -53,5 +53,11 @@ func (p pool) Start(ctx context.Context, spec workerpool.Spec) (process, error) 
 	if err != nil {
 		return nil, err // A nil *Process in an interface would not be nil.
 	}
-	return pr, nil
+	return poolProcess{pr}, nil
 }
+
+// poolProcess adapts a workerpool.Process to process.
+type poolProcess struct{ *workerpool.Process }
+
+// Conn implements process.
+func (p poolProcess) Conn() net.Conn { return p.Process.Conn() }

@@ -109,7 +109,7 @@ func (*worker) PID() int { return os.Getpid() }
 func (w *worker) Secret() takeover.Secret { return w.secret }
 
 // Conn implements service.Process.
-func (w *worker) Conn() *net.UnixConn { return w.near }
+func (w *worker) Conn() net.Conn { return w.near }
 
 // Served implements service.Process.
 func (*worker) Served() {}
