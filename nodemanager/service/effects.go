@@ -123,7 +123,9 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 
 // wakeAt sets the timer that calls tick at the given time on the node's clock.
 func (n *Node) wakeAt(at int64) {
-	n.wake.Reset(max(0, time.Duration(at-n.loop.now())))
+	if !n.loop.closing() { // Otherwise the tasks that are still queued would keep the timer running for ever.
+		n.wake.Reset(max(0, time.Duration(at-n.loop.now())))
+	}
 }
 
 // tick tells the scheduler that time has passed.
