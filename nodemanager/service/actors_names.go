@@ -144,7 +144,7 @@ func (ab *actorTable) aliasTo(a, target *actor) {
 		ab.loop.send(t.from, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Alias: append(a.id[:], target.id[:]...)})
 	}
 	markShared(jobOf(target.handle), a.job, []*ownership.Object{target.handle})
-	ab.templates.release(a.tmpl)
+	ab.dropSpec(a)
 	ab.dir.Retain(target.handle)
 	ab.releaseHandle(a)
 	ab.byID[a.id] = target

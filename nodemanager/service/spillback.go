@@ -360,7 +360,7 @@ func (sb *spillback) stop(l *link, t *task, force bool) {
 		sb.remoteActors.killAt(l, t.id())
 		return
 	}
-	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: t.first.ID[:], Force: force, Recursive: true})
+	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: t.first.ID[:], Force: force, Recursive: !t.extras().keepsChildren})
 }
 
 // nodeLost retries or fails the tasks and actors of a lost peer.

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -47,6 +48,7 @@ func (sb *spillback) connectTargets(t *template) {
 			continue
 		}
 		sb.peers.backOff(j, node) // prevents a second attempt while this one is in progress
+		began := sb.loop.now()
 		sb.loop.goBackground(func() {
 			ctx, cancel := context.WithTimeout(sb.ctx, dialTimeout)
 			defer cancel()
@@ -55,11 +57,27 @@ func (sb *spillback) connectTargets(t *template) {
 				err = &noNodeError{node: node, drained: true}
 			} else if err == nil {
 				_, err = sb.peers.linkTo(ctx, j, node)
+				sb.loop.locked(func() { sb.onTargetDialed(t, began, err) })
 			}
 			if gone, ok := errors.AsType[*noNodeError](err); ok {
 				sb.loop.locked(func() { sb.targetGone(t, gone) })
 			}
 		})
+	}
+}
+
+// onTargetDialed handles the result of an attempt to connect to a live target. If the attempts fail for longer than an outage may last, tasks
+// with a soft affinity may run anywhere.
+func (sb *spillback) onTargetDialed(t *template, began int64, err error) {
+	if err == nil {
+		t.routing.unreachableSince = 0
+		return
+	}
+	t.routing.unreachableSince = cmp.Or(t.routing.unreachableSince, began)
+	unreachable := time.Duration(sb.loop.now()-t.routing.unreachableSince) >= dialTimeout+sb.cfg.ExtraLease
+	if unreachable && t.options.GetSchedulingStrategy().GetNodeAffinity().GetSoft() && !t.job.Ended() {
+		t.routing.anywhere = true
+		sb.reclassify(t)
 	}
 }
 

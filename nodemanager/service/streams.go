@@ -215,8 +215,10 @@ func (sr *streamRouter) readerGone(s *session) {
 	for _, wid := range sr.workers.sortedIDs() {
 		sr.lifecycle.ReaderGone(&sr.workers.get(wid).Executor, s.caller(), endedReader(s))
 	}
-	for _, l := range s.job.links {
-		sr.lifecycle.ReaderGone(&l.Executor, s.caller(), endedReader(s))
+	for _, peer := range sr.loop.allSessions() { // A call may have used the link of another job.
+		if peer.link != nil {
+			sr.lifecycle.ReaderGone(&peer.link.Executor, s.caller(), endedReader(s))
+		}
 	}
 	sr.loop.applyLifecycleEffects()
 }

@@ -37,6 +37,7 @@ type extras struct {
 	deadlockReported bool                // the driver has been warned of the deadlock that the task is in
 	returned         bool                // the task was returned to its owner, and is left out of this node's history
 	movedRetry       bool                // a peer has returned the task between two attempts
+	keepsChildren    bool                // the task was cancelled without the tasks that it has submitted
 	cameBack         bool                // a peer has forwarded the call back to this node, which has declined it
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 

@@ -59,6 +59,7 @@ func (ts *taskTable) cancel(t *task, force, recursive bool, predicate string) {
 	if force && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		force = false // Cancelling a call never kills its actor.
 	}
+	t.extend().keepsChildren = !recursive
 	ts.stop(t, &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: t.tmpl.name + " " + predicate,
 	}, force)

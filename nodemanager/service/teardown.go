@@ -34,6 +34,7 @@ func (n *Node) stopUndetached(j *job) {
 func (n *Node) endJob(j *job) {
 	n.ownerTransfers.handOver(j)
 	n.lifecycle.JobEnding(&j.Job, n.actors.ofJob(j), n.loop.now())
+	n.remoteActors.sendDeathNotices() // An owner that read the Goodbye first would restart the actor whose death has ended the job.
 	n.spillback.endJob(j)
 	n.groups.removeAllOf(j)
 	n.envs.endJob(j)

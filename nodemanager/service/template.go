@@ -60,15 +60,16 @@ type templateRouting struct {
 	fromPeer   bool                 // another node forwards the tasks to this node
 	undecided  bool                 // it is not known yet where the tasks will run
 	targets    []id.Node            // the other nodes that may run the tasks; empty means any node
-	anywhere   bool                 // the preferred node is gone, so any node may run the tasks
+	anywhere   bool                 // the preferred node is gone or unreachable, so any node may run the tasks
 	noNode     *mobulav1.ErrorValue // set if the only node that could run the tasks is gone
 	spread     bool                 // the tasks go to all nodes in turn
 	spreadTurn int                  // the node that got the last task
 	selection  selectionBackoff
 	classes    []*scheduler.Class // every class that the template has had
 
-	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
-	unbatched      int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
+	unreachableSince int64 // when the failing attempts to connect to a target began, or 0
+	nextIdleSearch   int64 // the earliest time at which overdue tasks cause another search for an idle node
+	unbatched        int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
 
 	startError     *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
 	refusals       refusalExpiry
