@@ -23,7 +23,7 @@ DOCUMENTS ?= docs/concepts
 # Go's compiler takes about a sixth less time when it collects garbage less often.
 FAST_GO = GOGC=400
 
-include $(addprefix tools/make/,setup.mk generate.mk lint.mk test.mk slow.mk bench.mk release.mk)
+include $(addprefix tools/make/,setup.mk generate.mk lint.mk test.mk slow.mk simulator.mk bench.mk release.mk)
 
 ##@ Main commands
 

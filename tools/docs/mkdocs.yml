@@ -248,6 +248,7 @@ nav:
       - internals/values.md
       - internals/values-types.md
       - internals/scenarios.md
+      - internals/simulator.md
       - Design decisions: []
       - contributing.md
       - internals/testing.md

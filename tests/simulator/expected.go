@@ -1,0 +1,205 @@
+package simulator
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/tests/simulator/network"
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+// Cause is a known reason for violations. A violation is expected if it has one of the cause's symptoms, and the history has the evidence.
+type Cause struct {
+	Name string
+	// Step is the step of the cluster's redesign that removes the cause. docs/internals/simulator.md lists the steps.
+	Step     string
+	symptoms []Symptom
+	evidence func(h *history, v *violation) bool
+}
+
+// Causes are tried in order. Delete a cause together with the mechanism that has it.
+var Causes = []*Cause{
+	{"the commands of a dead node are applied", "3a", []Symptom{deadNodeWrites, deadNodeKills}, func(*history, *violation) bool { return true }},
+	{"a pickled handle has no route", "3", []Symptom{callFails}, func(_ *history, v *violation) bool { return v.work.pickled }},
+	{
+		"a call passes through a third node", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, streamGap, hang},
+		(*history).isRelayed,
+	},
+	{
+		"the route of a call is the link over which its handle came", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, hang},
+		(*history).lostItsRoute,
+	},
+	{"a node that has passed a call on keeps its lineage", "3", []Symptom{leftOnNode}, (*history).isInARelayedCall},
+	{"a call needs its job on a node that drains", "3", []Symptom{lookupFails, callFails}, (*history).needsADrainingNode},
+	{
+		"each node decides alone what outlives a driver", "4",
+		[]Symptom{stopsWithDriver, survivesDriver, wrongRecord, twoWithOneName, lookupFails, callFails, valueIsLost},
+		(*history).outlastsItsDriver,
+	},
+	{"the exit of a driver cancels calls of a detached actor", "4", []Symptom{callFails}, (*history).isCancelledWithADriver},
+	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, (*history).lostAMiddleNode},
+	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, hang}, (*history).lostAGroupOwner},
+	{
+		"an actor depends on the link to its owner", "7",
+		[]Symptom{heldActorStops, callFails, lookupFails, wrongRecord, twoIncarnations, twoWithOneName, tooManyRestarts, survivesKill, hang, leftInRecords},
+		(*history).lostItsOwner,
+	},
+	{
+		"a job ends on a node when its link closes", "4", []Symptom{heldActorStops, wrongRecord, callFails, valueIsLost, lookupFails},
+		(*history).lostItsJobLink,
+	},
+	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, (*history).lostAHoldOnItsHandle},
+	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, (*history).runsAwayFromItsOwner},
+	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, (*history).runsAwayFromItsOwner},
+	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
+	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, (*history).lostAnObjectOwner},
+}
+
+func (h *history) causeOf(v *violation) *Cause {
+	for _, c := range Causes {
+		if slices.Contains(c.symptoms, v.symptom) && c.evidence(h, v) {
+			return c
+		}
+	}
+	return nil
+}
+
+// needs returns some work, and all that it depends on: its actor, and the arguments of both. x may be nil.
+func (h *history) needs(x *work) (all []*work) {
+	var add func(x *work)
+	add = func(x *work) {
+		if x == nil || slices.Contains(all, x) {
+			return
+		}
+		all = append(all, x)
+		for _, arg := range x.args {
+			add(arg)
+		}
+		if add(x.actor); x.op.GetIfExists {
+			for _, actor := range h.candidates(x) {
+				add(actor)
+			}
+		}
+	}
+	add(x)
+	return all
+}
+
+// anyNeed reports whether the work of a violation, or anything of some kind that it depends on, passes a test.
+func (h *history) anyNeed(v *violation, test func(*work) bool, kinds ...scenario.Kind) bool {
+	return slices.ContainsFunc(h.needs(v.work), func(x *work) bool { return (len(kinds) == 0 || slices.Contains(kinds, x.op.Kind)) && test(x) })
+}
+
+// closedLinks returns the sessions between nodes that had closed at some time, or whose peer was down.
+func (h *history) closedLinks(at time.Duration) []*link {
+	return filter(h.links, func(l *link) bool {
+		return l.protocol == service.ProtocolSession && (l.closed != 0 && l.closed <= at || l.nodes[0].wasDown(at) || l.nodes[1].wasDown(at))
+	})
+}
+
+func (n *node) wasDown(at time.Duration) bool {
+	return slices.ContainsFunc([]time.Duration{n.lost, n.declaredDead, n.exited}, func(t time.Duration) bool { return t != 0 && t <= at })
+}
+
+// belongsTo reports whether a session was opened for a job.
+func (l *link) belongsTo(j *job) bool {
+	for frame := range network.Frames(l.sent[0]) {
+		return bytes.Equal(decode[mobulav1.Hello](frame[wire.HeaderSize:]).GetJobId(), j.id)
+	}
+	return false
+}
+
+// isRelayed reports whether a call went to a node that has not run its actor, or was passed on by any node but its caller's.
+func (h *history) isRelayed(v *violation) bool {
+	return h.anyNeed(v, func(call *work) bool {
+		hosts := h.handlers(call)
+		return slices.ContainsFunc(h.hops(call), func(hop hop) bool { return hop.from != call.owner() || !slices.Contains(hosts, hop.to) })
+	}, scenario.Call)
+}
+
+// lostItsRoute reports whether a link of the caller's node has closed, over which the actor's handle had travelled.
+func (h *history) lostItsRoute(v *violation) bool {
+	return h.anyNeed(v, func(call *work) bool {
+		return slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool {
+			return slices.ContainsFunc(h.needs(call.actor), func(x *work) bool { return x.op.Kind == scenario.Actor && l.mentions(x) })
+		})
+	}, scenario.Call)
+}
+
+// outlastsItsDriver reports whether work that is not detached itself was in a job with a detached actor, after the driver had exited.
+func (h *history) outlastsItsDriver(v *violation) bool {
+	return h.anyNeed(v, func(x *work) bool {
+		j := x.job
+		return !x.op.Detached && x.op.Kind != scenario.Call && j.exited != 0 && j.exited <= v.at && slices.ContainsFunc(h.works, func(other *work) bool {
+			return other.job == j && other.op.Kind == scenario.Actor && other.op.Detached
+		})
+	})
+}
+
+func (h *history) isCancelledWithADriver(v *violation) bool {
+	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && slices.ContainsFunc(h.jobs, func(j *job) bool { return j.exited != 0 && j.exited <= v.at })
+}
+
+// needsADrainingNode reports whether the owner or a host of an actor was draining.
+func (h *history) needsADrainingNode(v *violation) bool {
+	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.anyNeed(v, func(x *work) bool {
+		return slices.ContainsFunc(h.handlers(x), func(n *node) bool { return n.draining })
+	}, scenario.Actor)
+}
+
+// lostItsJobLink reports whether a fault has closed a link of some work's job, on a node that has created or run the work. A detached actor
+// that was restarted after the loss of its owner has a job that no driver has started.
+func (h *history) lostItsJobLink(v *violation) bool {
+	return h.anyNeed(v, func(x *work) bool {
+		return slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool {
+			ofJob := l.belongsTo(x.job) || x.outlivesDriver && !slices.ContainsFunc(h.jobs, l.belongsTo)
+			return ofJob && slices.Contains(h.handlers(x), l.nodes[1]) && !l.nodes[1].wasDown(v.at) && (l.broken || l.nodes[0].wasDown(v.at))
+		})
+	})
+}
+
+// isInARelayedCall reports whether the ref of some work was used by a call that has passed through a third node, and whose result was stored.
+func (h *history) isInARelayedCall(v *violation) bool {
+	return v.work != nil && slices.ContainsFunc(h.works, func(call *work) bool {
+		uses := slices.Contains(slices.Concat(h.needs(call), call.refs), v.work)
+		return uses && call.op.Kind == scenario.Call && call.op.Stored && h.isRelayed(&violation{work: call})
+	})
+}
+
+// runsAwayFromItsOwner reports whether an actor was forwarded.
+func (h *history) runsAwayFromItsOwner(v *violation) bool { return len(h.hops(v.work)) > 0 }
+
+func (h *history) lostAHoldOnItsHandle(v *violation) bool {
+	return slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool { return l.mentions(v.work) })
+}
+
+// lostAMiddleNode reports whether a value's ref has travelled over a link that has closed, while its owner lived.
+func (h *history) lostAMiddleNode(v *violation) bool {
+	return h.anyNeed(v, func(x *work) bool {
+		return !x.owner().wasDown(v.at) && slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool { return l.mentions(x) })
+	}, scenario.Put, scenario.Task, scenario.Call)
+}
+
+func (h *history) lostAGroupOwner(v *violation) bool {
+	return h.anyNeed(v, func(x *work) bool {
+		return x.group != nil && (x.group.owner().wasDown(v.at) || slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool { return l.mentions(x.group) }))
+	})
+}
+
+// lostItsOwner reports whether the node that has created an actor was down, or a link over which its constructor was sent had closed.
+func (h *history) lostItsOwner(v *violation) bool {
+	closed := h.closedLinks(v.at)
+	return h.anyNeed(v, func(x *work) bool {
+		return x.owner().wasDown(v.at) || slices.ContainsFunc(h.hops(x), func(hop hop) bool { return slices.Contains(closed, hop.link) })
+	}, scenario.Actor)
+}
+
+func (h *history) lostAnObjectOwner(v *violation) bool {
+	return h.anyNeed(v, func(x *work) bool { return x.owner().wasDown(v.at) }, scenario.Put, scenario.Task, scenario.Call)
+}

@@ -1,0 +1,286 @@
+package simulator
+
+import (
+	"slices"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+// This file restates the table of guarantees in docs/internals/simulator.md. Its functions return a reason that allows a loss, or "".
+// A reason depends only on what the program and the faults have done. It never depends on the route that a ref or a call has taken.
+
+// commitTime is how long a record may take to be committed in the background, while nothing disturbs the control plane.
+const commitTime = time.Second
+
+// The kinds of errors with which each sort of loss may be reported.
+var (
+	stoppedKinds = []mobulav1.ErrorKind{
+		mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+		mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+	}
+	lostKinds        = []mobulav1.ErrorKind{mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST}
+	crashedKinds     = append(slices.Clone(lostKinds), mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED)
+	interruptedKinds = append(slices.Clone(lostKinds), mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
+	deadKinds        = append(slices.Clone(stoppedKinds), mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
+)
+
+// allows returns why a node may get an error of some kind for the value of some work.
+func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string {
+	if x.op.Kind == scenario.Group {
+		return when(kind == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.disturbed(reader, x.at, h.clock.Now()), "there is no majority")
+	}
+	if slices.Contains(stoppedKinds, kind) {
+		if reason := h.reasonToStop(x); reason != "" && (x.stopped != 0 || !h.isSafe(x)) {
+			return reason
+		}
+	}
+	if slices.Contains(lostKinds, kind) {
+		if reason := h.reasonToLose(x, reader); reason != "" {
+			return reason
+		}
+	}
+	if h.isSafe(x) {
+		return ""
+	}
+	for _, arg := range x.args {
+		for _, at := range h.handlers(x) {
+			if h.allows(arg, at, kind) != "" {
+				return "an argument has failed"
+			}
+		}
+	}
+	if x.op.Kind == scenario.Task {
+		return when(slices.Contains(crashedKinds, kind) && h.lostAttempts(x) > x.op.Retries, "the task has no retries left")
+	}
+	if x.op.Kind == scenario.Call {
+		return h.reasonToFailCall(x, kind)
+	}
+	return ""
+}
+
+func when(condition bool, reason string) string {
+	if condition {
+		return reason
+	}
+	return ""
+}
+
+// isSafe reports whether a result has long been at its owner or in a store, and these nodes have not been disturbed since.
+func (h *history) isSafe(x *work) bool {
+	if x.op.Kind == scenario.Put {
+		return !x.owner().isDown() && h.partitionsOf(x.owner()) == 0
+	}
+	if len(x.runs) != 1 || x.runs[0].finished == 0 || x.op.Items > 0 {
+		return false
+	}
+	r := x.runs[0]
+	ended := x.job.exited != 0 && x.job.exited < r.finished+commitTime || x.group != nil && x.group.stopped != 0
+	return !ended && r.process.end != crashed && !slices.ContainsFunc([]*node{r.process.node, x.owner()}, func(n *node) bool {
+		return n.isDown() || h.partitionsOf(n) > 0 || h.disturbed(n, r.began, h.clock.Now())
+	}) && (x.actor == nil || x.actor.kills == 0 && r.incarnation.ended == 0)
+}
+
+// reasonToStop returns why the program or the end of a job may have stopped some work.
+func (h *history) reasonToStop(x *work) string {
+	switch {
+	case x.stopped != 0:
+		return "the program has stopped it"
+	case x.op.Kind == scenario.Call: // A call to a surviving actor is never cancelled.
+		return ""
+	case x.job.exited != 0 && !x.outlivesDriver:
+		return "its driver has exited"
+	case x.job.exited != 0 && !x.op.Detached && !h.hasDetachedActor(x.job):
+		return "its job has closed"
+	case x.group != nil && h.reasonToStop(x.group) != "":
+		return "its group is removed"
+	default:
+		return ""
+	}
+}
+
+// hasDetachedActor reports whether a job has a detached actor that must still be alive.
+func (h *history) hasDetachedActor(j *job) bool {
+	return slices.ContainsFunc(h.works, func(x *work) bool {
+		return x.job == j && x.op.Kind == scenario.Actor && x.op.Detached && len(x.runs) > 0 && x.stopped == 0 && !x.broken &&
+			(x.liveIncarnation() != nil || x.group == nil && len(x.args) == 0 && h.deaths(x) <= x.op.Retries)
+	})
+}
+
+// reasonToLose returns why a value may be lost with its owner, or may be out of a reader's reach.
+func (h *history) reasonToLose(x *work, reader *node) string {
+	owner := x.owner()
+	holders := append(h.handlers(x), reader)
+	for _, a := range holders {
+		if slices.ContainsFunc(holders, func(b *node) bool { return h.cutOff(a, b) }) {
+			return "a node that it needs is unreachable"
+		}
+	}
+	if !owner.isLost() || h.hasCopy(x) {
+		return ""
+	}
+	first := owner.lost
+	for n, at := range x.kept {
+		if n != owner && !n.isDown() {
+			first = min(first, at)
+		}
+	}
+	isSmallResult := !x.op.Stored && x.op.Items == 0 && slices.ContainsFunc(x.runs, func(r *run) bool { return r.finished != 0 && h.isCommitted(owner, r.finished) })
+	switch {
+	case !h.isCommitted(owner, first):
+		return "its owner was lost before its record was committed"
+	case x.job.exited != 0:
+		return "its owner was lost, and its job has ended"
+	case x.op.Kind == scenario.Put && !x.op.Stored || isSmallResult:
+		return ""
+	default:
+		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x) >= x.op.Retries, "its owner was lost, and it cannot be replayed")
+	}
+}
+
+// isCommitted reports whether what a node has recorded at some time must have been committed before the node was lost.
+func (h *history) isCommitted(n *node, at time.Duration) bool {
+	return (!n.isLost() || n.lost > at+commitTime) && !h.disturbed(n, at-2*commitTime, at+commitTime)
+}
+
+// hasCopy reports whether a live process has read a value, and still holds it.
+func (h *history) hasCopy(x *work) bool {
+	return slices.ContainsFunc(h.processes, func(p *process) bool { return h.holds(p, x) && p.objects[x.id.Object(0)].copied })
+}
+
+// handlers returns the owner of some work, and the nodes that were asked to run it. For a call, these are the hosts of its actor.
+func (h *history) handlers(x *work) []*node {
+	nodes := []*node{x.owner()}
+	if x.actor != nil {
+		for _, actor := range h.candidates(x.actor) {
+			nodes = append(nodes, h.hosts(actor)...)
+		}
+		return nodes
+	}
+	return append(nodes, h.hosts(x)...)
+}
+
+// hosts returns the nodes that were asked to run a task or a constructor, and have not passed it on.
+func (h *history) hosts(x *work) (nodes []*node) {
+	for _, p := range x.received {
+		nodes = append(nodes, p.node)
+	}
+	hops := h.hops(x)
+	for _, hop := range hops {
+		if !slices.Contains(nodes, hop.to) {
+			nodes = append(nodes, hop.to)
+		}
+	}
+	if len(nodes) == 0 {
+		return []*node{x.owner()}
+	}
+	return nodes
+}
+
+// lostAttempts counts the faults that can have used up a retry of a task, or a restart of an actor that had not started yet.
+func (h *history) lostAttempts(x *work) int {
+	lost := count(x.received, func(p *process) bool { return p.end == crashed || p.node.isLost() && p.node == x.owner() })
+	return lost + count(h.hops(x), func(hop hop) bool { return hop.to.isLost() || hop.link.broken })
+}
+
+// deaths counts the faults and the kills that can have used up a restart of an actor.
+func (h *history) deaths(x *work) int {
+	deaths := x.kills + count(x.received, func(p *process) bool { return p.end == crashed || p.node.isLost() })
+	return deaths + count(h.hops(x), func(hop hop) bool {
+		started := slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
+		return hop.to.isLost() && !started || x.op.Retries == 0 && hop.link.broken && !h.hadStarted(x, hop.link.closed)
+	})
+}
+
+// hadStarted reports whether the creator of an actor must have known at some time that the actor runs.
+func (h *history) hadStarted(x *work, at time.Duration) bool {
+	return len(x.runs) > 0 && x.runs[0].finished != 0 && x.runs[0].finished+commitTime < at &&
+		!slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.from < x.runs[0].finished+commitTime })
+}
+
+// reasonToDie returns why an actor may be dead although it is held.
+func (h *history) reasonToDie(x *work) string {
+	creator := x.owner()
+	switch {
+	case x.broken:
+		return "another violation has stopped its actor"
+	case h.reasonToStop(x) != "":
+		return h.reasonToStop(x)
+	case h.deaths(x) > x.op.Retries:
+		return "the actor has no restarts left"
+	case creator.isLost() && (len(x.runs) == 0 || !h.isCommitted(creator, x.runs[0].began)):
+		return "the actor's creator was lost before the actor was recorded"
+	case len(x.runs) == 0 && x.op.Name != "" && h.disturbed(creator, x.at, h.clock.Now()):
+		return "there is no majority"
+	case x.op.Name != "" && len(x.runs) == 0 && !x.op.GetIfExists && len(h.named(x.op.Name)) > 1:
+		return "the actor's name is taken"
+	}
+	for _, arg := range x.args {
+		for _, at := range h.handlers(x) {
+			if h.allows(arg, at, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST) != "" && (x.liveIncarnation() == nil || len(x.runs) == 0) {
+				return "an argument of the actor has failed"
+			}
+		}
+	}
+	return ""
+}
+
+// reasonToFailCall returns why a call may fail. Only the caller's node and the actor's hosts count.
+func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
+	for _, actor := range h.candidates(x.actor) {
+		if reason := h.reasonToDie(actor); reason != "" && (slices.Contains(deadKinds, kind) || len(actor.runs) == 0) {
+			return reason
+		}
+		interruptions := h.deaths(actor)
+		for _, host := range h.hosts(actor) {
+			if h.cutOff(x.owner(), host) && slices.Contains(interruptedKinds, kind) {
+				return "the caller is cut off from the actor"
+			}
+			interruptions += count(h.partitions, func(p *partition) bool { return p.separates(x.owner(), host) && p.isReset() })
+		}
+		if interruptions > x.op.Retries && slices.Contains(interruptedKinds, kind) {
+			return "the call has no retries left"
+		}
+		if interruptions > 0 && x.op.Stored && !h.isHeld(actor) && slices.Contains(deadKinds, kind) {
+			return "the result is lost, and its actor is no longer held"
+		}
+	}
+	return ""
+}
+
+func (p *partition) separates(a, b *node) bool {
+	return p.between == [2]*machine{a.machine, b.machine} || p.between == [2]*machine{b.machine, a.machine}
+}
+
+func (p *partition) isReset() bool { return p.until == p.from }
+
+// cutOff reports whether two machines have been separated for so long that their connections may have timed out.
+func (h *history) cutOff(a, b *node) bool {
+	var silence period // It joins the cuts that overlap.
+	for _, p := range filter(h.partitions, func(p *partition) bool { return p.separates(a, b) }) {
+		if p.from > silence.until {
+			silence.from = p.from
+		}
+		if silence.until = max(silence.until, p.until); min(silence.until, h.clock.Now())-silence.from >= scenario.Lease-keepAliveIdle {
+			return true
+		}
+	}
+	return false
+}
+
+// partitioned reports whether a cut or a reset has ever separated two machines.
+func (h *history) partitioned(a, b *node) bool {
+	return slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.separates(a, b) })
+}
+
+func (h *history) partitionsOf(n *node) int {
+	return count(h.partitions, func(p *partition) bool { return slices.Contains(p.between[:], n.machine) })
+}
+
+// disturbed reports whether the control plane may not have answered a node at some time in a period.
+func (h *history) disturbed(n *node, from, until time.Duration) bool {
+	return slices.ContainsFunc(h.disturbances, func(d *disturbance) bool {
+		return (d.machine == nil || d.machine == n.machine) && d.from <= until && d.until >= from
+	})
+}

@@ -1,0 +1,78 @@
+package simulator
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// Symptom is a way in which an invariant can fail. It starts with the invariant's number in docs/internals/simulator.md.
+type Symptom string
+
+const (
+	twoIncarnations  Symptom = "1: two incarnations of an actor run at once"
+	twoWithOneName   Symptom = "1: two live actors have one name"
+	outOfOrder       Symptom = "2: calls start out of order"
+	callRunsTooOften Symptom = "2: a call exceeds its retries"
+	taskRunsTooOften Symptom = "2: a task exceeds its retries"
+	tooManyRestarts  Symptom = "2: an actor exceeds its restarts"
+	hasRun           Symptom = "2: work that is reported as not executed has run"
+	streamGap        Symptom = "3: a stream has a gap or ends early"
+	wrongValue       Symptom = "4: a ref has a wrong value"
+	hang             Symptom = "4: a ref or a query does not resolve"
+	callFails        Symptom = "4: a call fails without a reason"
+	valueIsLost      Symptom = "4: a value is lost without a reason"
+	groupFails       Symptom = "4: a placement group is refused without a reason"
+	lookupFails      Symptom = "4: a live actor is not found"
+	heldActorStops   Symptom = "5: an actor stops although it is held"
+	stopsWithDriver  Symptom = "6: a descendant of a detached actor stops after the driver's exit"
+	survivesDriver   Symptom = "6: work continues after its driver's exit"
+	survivesKill     Symptom = "7: a detached actor cannot be killed"
+	leftOnNode       Symptom = "7: a node has leftovers"
+	leftInRecords    Symptom = "7: the control plane has leftovers"
+	wrongRecord      Symptom = "8: an actor's record does not name the node that runs it"
+	deadNodeWrites   Symptom = "9: a dead node changes a record"
+	deadNodeKills    Symptom = "9: a dead node ends a live actor"
+)
+
+// Violation is a failure of an invariant.
+type Violation struct {
+	Symptom Symptom
+	Text    string
+	// Cause is nil unless the violation is an expected failure.
+	Cause *Cause
+}
+
+// violation has the evidence from which a cause is recognized.
+type violation struct {
+	symptom Symptom
+	text    string
+	at      time.Duration
+	work    *work                // may be nil
+	run     *run                 // the script that has noticed it; may be nil
+	err     *mobulav1.ErrorValue // may be nil
+}
+
+// report records a violation, unless the same work has had that symptom before.
+func (h *history) report(symptom Symptom, x *work, r *run, format string, args ...any) *violation {
+	v := &violation{symptom: symptom, text: fmt.Sprintf(format, args...), at: h.clock.Now(), work: x, run: r}
+	if !h.closed && !h.hasReported(symptom, x) {
+		h.violations = append(h.violations, v)
+		h.event("VIOLATION of invariant %s: %s", symptom, v.text)
+	}
+	return v
+}
+
+func (h *history) hasReported(symptom Symptom, x *work) bool {
+	return slices.ContainsFunc(h.violations, func(v *violation) bool { return v.symptom == symptom && v.work == x })
+}
+
+// explainViolations returns the violations with their causes. It runs at the end, when the history has all the evidence.
+func (h *history) explainViolations() (found []Violation) {
+	for _, v := range h.violations {
+		found = append(found, Violation{Symptom: v.symptom, Text: h.trace.withNames(v.text), Cause: h.causeOf(v)})
+	}
+	return found
+}

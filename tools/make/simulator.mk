@@ -1,0 +1,32 @@
+##@ The cluster simulator (docs/internals/simulator.md)
+
+SIMULATOR := bin/simulator/simulator.test
+# These variables have other defaults in the simulation of the servers.
+SIMULATOR_SEED = $(if $(filter command line,$(origin SEED)),$(SEED),1)
+SIMULATOR_SEEDS = $(if $(filter command line,$(origin SEEDS)),$(SEEDS),$(1))
+# How many seeds run at a time.
+PROCESSES ?= 1
+# The detail of a trace, from 1 to 3, and a text that selects the failures to print.
+DETAIL ?= 1
+EXPLAIN ?=
+# The directory in which the shrunk scenarios are saved.
+SAVE ?=
+export EXPLAIN SAVE
+
+# An overlay may not replace files in the module cache, where Go keeps a toolchain that it has downloaded. So GOROOT is reached through a link.
+.PHONY: simulator-build
+simulator-build:
+	@echo "==> go test -c tests/simulator, with a seeded runtime"
+	@root=$$(go env GOROOT); mkdir -p bin/simulator; \
+	if [[ $$root == "$$(go env GOMODCACHE)"/* ]]; then ln -sfn "$$root" bin/simulator/.goroot; root="$(CURDIR)/bin/simulator/.goroot"; fi; \
+	go run ./tests/simulator/seeded/patchruntime "$$root" "$(CURDIR)/bin/simulator"; \
+	GOROOT="$$root" CGO_ENABLED=0 $(FAST_GO) "$$root/bin/go" test -c -vet=off -ldflags=-w -overlay bin/simulator/overlay.json -o $(SIMULATOR) ./tests/simulator
+
+.PHONY: cluster-simulation
+cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [SEED=1] [SEEDS=1000] [PROCESSES=1] [DETAIL=1] [EXPLAIN=TEXT] [SAVE=DIR].
+	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed $(SIMULATOR_SEED) -seeds $(call SIMULATOR_SEEDS,1000) -processes $(PROCESSES) -detail $(DETAIL) -explain "$$EXPLAIN" -save "$$SAVE"
+
+.PHONY: cluster-simulation-test
+cluster-simulation-test: simulator-build .bin/gotestsum.built ## Run the simulator's fixed seeds and its tests, and replay 1,000 seeds.
+	@cd tests/simulator && gotestsum --format standard-verbose --junitfile $(REPORT) --raw-command -- \
+	  go tool test2json -t -p github.com/mobula-dev/mobula/tests/simulator ../../$(SIMULATOR) -test.v=test2json -seeds 4000
