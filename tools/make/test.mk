@@ -44,9 +44,9 @@ unit go-test tools-test race-test: export RAPID_SEED ?= 1
 
 # The Go tests of everything but the runtime and the clients: the generator, the command line, the libraries, the examples, the benchmark, the
 # docs and the import rules. `make check` runs them.
-NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|deploy|docs|importrules|manyjobs|newuser|serving))(/|$$)
+NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|deploy|docs|importrules|manyjobs|newuser|serving|simulator))(/|$$)
 # Tests that spend their time in the compiler or in other processes. Only `make slow` runs them under the race detector.
-NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newuser|servers))(/|$$)
+NO_RACE := /mobula/(codegen|tests/(bench|deploy|docs|importrules|languages|newuser|servers|simulator))(/|$$)
 # Packages without goroutines, in which the race detector can find nothing. In CI, only `make test` runs them.
 SEQUENTIAL := agent/(authority|authz|doctor|gpu)|mobula/internal/executable|controlplane/(placement|state)|autoscaler/decision|jobs/submission
 SEQUENTIAL := $(SEQUENTIAL)|internal/(accelerator|archive|autoscaling|cause|contract|descriptor|errorvalue|exposition|files|labels|lockholder)
