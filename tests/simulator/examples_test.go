@@ -27,7 +27,7 @@ func saveExample(t *testing.T, dir string, s *scenario.Scenario, v Violation) {
 	t.Helper()
 	e, name := example{Symptom: v.Symptom, Scenario: s}, string(v.Symptom)
 	if v.Cause != nil {
-		e.Cause, name = v.Cause.Name, fmt.Sprintf("step %s %s %d", v.Cause.Step, v.Cause.Name, s.Seed)
+		e.Cause, name = v.Cause.Name, fmt.Sprintf("step %s %s, invariant %.1s, seed %d", v.Cause.Step, v.Cause.Name, v.Symptom, s.Seed)
 	}
 	encoded, err := json.Marshal(e)
 	must(err)
