@@ -308,7 +308,8 @@ func (pg *placementGroups) remove(p *placementGroup) {
 		}
 	}
 	for _, t := range pg.tasksIn(p) {
-		pg.tasks.stop(t, gone, true)
+		w := t.worker()
+		pg.tasks.stop(t, gone, w == nil || w.isolated) // A shared process may have work from outside the group.
 	}
 	if p.multiNode != nil {
 		pg.apply(p, p.multiNode.Remove())
