@@ -172,6 +172,9 @@ func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership
 	}
 	ro.locations.forget(oid) // the record of an object that was just freed
 	x := ro.byID[oid]
+	if x != nil && !x.object.Live() { // The effect of the freed object will not find the record.
+		ro.reconstruction.becameLocal(x.object)
+	}
 	if x == nil || !x.held { // otherwise the object was just freed and the peer does not know yet, so the hold is reused
 		x = &remoteObject{link: s.link}
 		ro.byID[oid] = x
