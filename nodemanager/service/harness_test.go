@@ -103,7 +103,7 @@ func (w *world) locked(f func(n *Node)) { w.n.loop.locked(func() { f(w.n) }) }
 
 // leftovers describes the state that a node still keeps. It is empty if the node is in its initial state.
 func leftovers(n *Node) string {
-	if left := Leftovers(n); left != "" {
+	if left := n.Leftovers(); left != "" {
 		return left
 	}
 	n.loop.mu.Lock()

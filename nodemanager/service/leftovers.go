@@ -2,15 +2,15 @@ package service
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Leftovers describes what a node still has of any job. It is empty if nothing is left. Only tests call it, and it is not a method, so that
-// users' programs do not link it.
-func Leftovers(n *Node) string {
+// Leftovers describes what a node still has of any job. It is empty if nothing is left. Only tests call it.
+func (n *Node) Leftovers() string {
 	n.loop.lock()
 	defer n.loop.unlock()
 	var left []string
@@ -27,8 +27,8 @@ func Leftovers(n *Node) string {
 		}
 	}
 	groups := 0
-	for _, p := range n.groups.byID {
-		if !slices.Contains(n.groups.removedDetached, p) {
+	for p := range n.groups.values() {
+		if !p.removed || !p.detached { // A removed detached group is kept for listings.
 			groups++
 		}
 	}
@@ -37,9 +37,9 @@ func Leftovers(n *Node) string {
 		what  string
 		count int
 	}{
-		{"objects", n.dir.Len()}, {"sessions", len(n.loop.sessions)}, {"jobs", len(n.jobs.byID)}, {"actors", len(n.actors.byID)},
-		{"workers", len(n.workers.byID)}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
-		{"tracked values", len(n.locations.byID)}, {"downloads", len(n.locations.downloads)}, {"holds at lenders", len(n.remote.lenders)},
+		{"objects", n.dir.Len()}, {"sessions", len(maps.Collect(n.loop.allSessions()))}, {"jobs", len(slices.Collect(n.jobs.values()))}, {"actors", len(n.actors.sortedIDs())},
+		{"workers", len(n.workers.sortedIDs())}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
+		{"tracked values and downloads", n.locations.leftovers()}, {"holds at lenders", n.remote.leftovers()},
 		{"placement groups", groups},
 	} {
 		if c.count != 0 {
@@ -50,8 +50,12 @@ func Leftovers(n *Node) string {
 		sessions, internal := o.Holders()
 		left = append(left, fmt.Sprintf("object %v is held by the sessions %v, and %d times by the node", o.ID, sessions, internal))
 	}
-	for _, a := range n.actors.byID {
+	for a := range n.actors.values() {
 		left = append(left, fmt.Sprintf("actor %s is %v", a, a.State()))
 	}
 	return strings.Join(left, "; ")
 }
+
+func (lt *locationTracker) leftovers() int { return len(lt.byID) + len(lt.downloads) }
+
+func (ro *remoteObjects) leftovers() int { return len(ro.lenders) }

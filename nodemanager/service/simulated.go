@@ -35,8 +35,8 @@ func NewSimulated(cfg Config, sim Simulation) (*Node, error) {
 	})
 }
 
-// Freeze makes a node handle no event until thaw is called, as if its process were paused.
-func Freeze(n *Node) (thaw func()) {
+// Freeze makes a simulated node handle no event until thaw is called, as if its process were paused.
+func (n *Node) Freeze() (thaw func()) {
 	n.loop.lock()
 	return n.loop.unlock
 }

@@ -57,7 +57,12 @@ func (sb *spillback) connectTargets(t *template) {
 				err = &noNodeError{node: node, drained: true}
 			} else if err == nil {
 				_, err = sb.peers.linkTo(ctx, j, node)
-				sb.loop.locked(func() { sb.onTargetDialed(t, began, err) })
+				sb.loop.locked(func() { // A soft affinity waits only as long as an outage may last.
+					soft := t.options.GetSchedulingStrategy().GetNodeAffinity().GetSoft()
+					if t.routing.noteDial(began, sb.loop.now(), err) >= dialTimeout+sb.cfg.ExtraLease && soft {
+						sb.targetGone(t, &noNodeError{node: node})
+					}
+				})
 			}
 			if gone, ok := errors.AsType[*noNodeError](err); ok {
 				sb.loop.locked(func() { sb.targetGone(t, gone) })
@@ -66,22 +71,17 @@ func (sb *spillback) connectTargets(t *template) {
 	}
 }
 
-// onTargetDialed handles the result of an attempt to connect to a live target. If the attempts fail for longer than an outage may last, tasks
-// with a soft affinity may run anywhere.
-func (sb *spillback) onTargetDialed(t *template, began int64, err error) {
+// noteDial records the result of an attempt to connect to a live target, and returns for how long the attempts have failed.
+func (r *templateRouting) noteDial(began, now int64, err error) time.Duration {
 	if err == nil {
-		t.routing.unreachableSince = 0
-		return
+		r.unreachableSince = 0
+		return 0
 	}
-	t.routing.unreachableSince = cmp.Or(t.routing.unreachableSince, began)
-	unreachable := time.Duration(sb.loop.now()-t.routing.unreachableSince) >= dialTimeout+sb.cfg.ExtraLease
-	if unreachable && t.options.GetSchedulingStrategy().GetNodeAffinity().GetSoft() && !t.job.Ended() {
-		t.routing.anywhere = true
-		sb.reclassify(t)
-	}
+	r.unreachableSince = cmp.Or(r.unreachableSince, began)
+	return time.Duration(now - r.unreachableSince)
 }
 
-// targetGone handles a template whose target node is dead or draining. With a soft affinity its tasks may run anywhere, and otherwise they
+// targetGone handles a template whose target node is dead, draining or unreachable. With a soft affinity its tasks may run anywhere, and otherwise they
 // fail.
 func (sb *spillback) targetGone(t *template, gone *noNodeError) {
 	affinity := t.options.GetSchedulingStrategy().GetNodeAffinity()

@@ -77,6 +77,7 @@ func TestFixedFaultsStayFixed(t *testing.T) {
 	t.Parallel()
 	for name, e := range readExamples(t, "testdata/fixed") {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := newRunner(t)
 			if s, v := r.search(e, 40, func(v Violation) bool { return v.Symptom == e.Symptom || v.Cause == nil }); s != nil {
 				_, trace := r.run(s, Messages)
@@ -91,6 +92,7 @@ func TestExpectedFailuresStillFail(t *testing.T) {
 	t.Parallel()
 	for name, e := range readExamples(t, "testdata/expected") {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			same := func(v Violation) bool { return v.Symptom == e.Symptom && v.Cause != nil && v.Cause.Name == e.Cause }
 			if s, _ := newRunner(t).search(e, 1000, same); s == nil {
 				t.Errorf("no schedule violates invariant %s, because %s. If that is fixed, move the example to testdata/fixed, and delete the cause", e.Symptom, e.Cause)

@@ -26,42 +26,46 @@ type Cause struct {
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
 	{"the commands of a dead node are applied", "3a", []Symptom{deadNodeWrites, deadNodeKills}, func(*history, *violation) bool { return true }},
-	{"a pickled handle has no route", "3", []Symptom{callFails}, func(_ *history, v *violation) bool { return v.work.pickled }},
+	{"a pickled handle has no route", "3", []Symptom{callFails, valueIsLost}, usesAPickledHandle},
+	{"a peer retries a task without telling the owner", "3", []Symptom{taskRunsTooOften}, wasRetriedByAPeer},
+	{"a kill passes through other nodes", "3", []Symptom{survivesKill}, runsAwayFromItsOwner},
 	{
 		"a call passes through a third node", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, streamGap, hang},
-		(*history).isRelayed,
+		isRelayed,
 	},
-	{
-		"the route of a call is the link over which its handle came", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, hang},
-		(*history).lostItsRoute,
-	},
-	{"a node that has passed a call on keeps its lineage", "3", []Symptom{leftOnNode}, (*history).isInARelayedCall},
-	{"a call needs its job on a node that drains", "3", []Symptom{lookupFails, callFails}, (*history).needsADrainingNode},
+	{"a call needs its job on a node that drains", "3", []Symptom{lookupFails, callFails}, needsADrainingNode},
 	{
 		"each node decides alone what outlives a driver", "4",
 		[]Symptom{stopsWithDriver, survivesDriver, wrongRecord, twoWithOneName, lookupFails, callFails, valueIsLost},
-		(*history).outlastsItsDriver,
+		outlastsItsDriver,
 	},
-	{"the exit of a driver cancels calls of a detached actor", "4", []Symptom{callFails}, (*history).isCancelledWithADriver},
-	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, (*history).lostAMiddleNode},
-	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, hang}, (*history).lostAGroupOwner},
+	{"the exit of a driver cancels calls of a detached actor", "4", []Symptom{callFails}, isCancelledWithADriver},
+	{"a peer can create an actor before its job is recorded", "4", []Symptom{callFails}, precedesItsJobRecord},
+	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, hang}, lostAGroupOwner},
+	{
+		"the route of a call is the link over which its handle came", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, hang},
+		lostItsRoute,
+	},
+	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, lostAMiddleNode},
+	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
+	{"a detached placement group leaves bundles behind when its owner changes", "6", []Symptom{leftOnNode}, lostADetachedGroupOwner},
 	{
 		"an actor depends on the link to its owner", "7",
 		[]Symptom{heldActorStops, callFails, lookupFails, wrongRecord, twoIncarnations, twoWithOneName, tooManyRestarts, survivesKill, hang, leftInRecords},
-		(*history).lostItsOwner,
+		lostItsOwner,
 	},
 	{
 		"a job ends on a node when its link closes", "4", []Symptom{heldActorStops, wrongRecord, callFails, valueIsLost, lookupFails},
-		(*history).lostItsJobLink,
+		lostItsJobLink,
 	},
-	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, (*history).lostAHoldOnItsHandle},
-	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, (*history).runsAwayFromItsOwner},
-	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, (*history).runsAwayFromItsOwner},
+	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
+	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
+	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
-	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, (*history).lostAnObjectOwner},
+	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, lostAnObjectOwner},
 }
 
-func (h *history) causeOf(v *violation) *Cause {
+func causeOf(h *history, v *violation) *Cause {
 	for _, c := range Causes {
 		if slices.Contains(c.symptoms, v.symptom) && c.evidence(h, v) {
 			return c
@@ -71,7 +75,7 @@ func (h *history) causeOf(v *violation) *Cause {
 }
 
 // needs returns some work, and all that it depends on: its actor, and the arguments of both. x may be nil.
-func (h *history) needs(x *work) (all []*work) {
+func needs(h *history, x *work) (all []*work) {
 	var add func(x *work)
 	add = func(x *work) {
 		if x == nil || slices.Contains(all, x) {
@@ -92,12 +96,12 @@ func (h *history) needs(x *work) (all []*work) {
 }
 
 // anyNeed reports whether the work of a violation, or anything of some kind that it depends on, passes a test.
-func (h *history) anyNeed(v *violation, test func(*work) bool, kinds ...scenario.Kind) bool {
-	return slices.ContainsFunc(h.needs(v.work), func(x *work) bool { return (len(kinds) == 0 || slices.Contains(kinds, x.op.Kind)) && test(x) })
+func anyNeed(h *history, v *violation, test func(*work) bool, kinds ...scenario.Kind) bool {
+	return slices.ContainsFunc(needs(h, v.work), func(x *work) bool { return (len(kinds) == 0 || slices.Contains(kinds, x.op.Kind)) && test(x) })
 }
 
 // closedLinks returns the sessions between nodes that had closed at some time, or whose peer was down.
-func (h *history) closedLinks(at time.Duration) []*link {
+func closedLinks(h *history, at time.Duration) []*link {
 	return filter(h.links, func(l *link) bool {
 		return l.protocol == service.ProtocolSession && (l.closed != 0 && l.closed <= at || l.nodes[0].wasDown(at) || l.nodes[1].wasDown(at))
 	})
@@ -116,25 +120,25 @@ func (l *link) belongsTo(j *job) bool {
 }
 
 // isRelayed reports whether a call went to a node that has not run its actor, or was passed on by any node but its caller's.
-func (h *history) isRelayed(v *violation) bool {
-	return h.anyNeed(v, func(call *work) bool {
+func isRelayed(h *history, v *violation) bool {
+	return anyNeed(h, v, func(call *work) bool {
 		hosts := h.handlers(call)
 		return slices.ContainsFunc(h.hops(call), func(hop hop) bool { return hop.from != call.owner() || !slices.Contains(hosts, hop.to) })
 	}, scenario.Call)
 }
 
 // lostItsRoute reports whether a link of the caller's node has closed, over which the actor's handle had travelled.
-func (h *history) lostItsRoute(v *violation) bool {
-	return h.anyNeed(v, func(call *work) bool {
-		return slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool {
-			return slices.ContainsFunc(h.needs(call.actor), func(x *work) bool { return x.op.Kind == scenario.Actor && l.mentions(x) })
+func lostItsRoute(h *history, v *violation) bool {
+	return anyNeed(h, v, func(call *work) bool {
+		return slices.ContainsFunc(closedLinks(h, v.at+commitTime), func(l *link) bool { // A job's calls fail just before its links close.
+			return slices.ContainsFunc(needs(h, call.actor), func(x *work) bool { return x.op.Kind == scenario.Actor && l.mentions(x) })
 		})
 	}, scenario.Call)
 }
 
 // outlastsItsDriver reports whether work that is not detached itself was in a job with a detached actor, after the driver had exited.
-func (h *history) outlastsItsDriver(v *violation) bool {
-	return h.anyNeed(v, func(x *work) bool {
+func outlastsItsDriver(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
 		j := x.job
 		return !x.op.Detached && x.op.Kind != scenario.Call && j.exited != 0 && j.exited <= v.at && slices.ContainsFunc(h.works, func(other *work) bool {
 			return other.job == j && other.op.Kind == scenario.Actor && other.op.Detached
@@ -142,64 +146,91 @@ func (h *history) outlastsItsDriver(v *violation) bool {
 	})
 }
 
-func (h *history) isCancelledWithADriver(v *violation) bool {
+func isCancelledWithADriver(h *history, v *violation) bool {
 	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && slices.ContainsFunc(h.jobs, func(j *job) bool { return j.exited != 0 && j.exited <= v.at })
 }
 
+func usesAPickledHandle(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool { return x.pickled })
+}
+
+// wasRetriedByAPeer reports whether one Submit frame has led to several attempts of a task.
+func wasRetriedByAPeer(h *history, v *violation) bool {
+	hops := h.hops(v.work)
+	return slices.ContainsFunc(hops, func(first hop) bool {
+		return count(v.work.runs, func(r *run) bool { return r.process.node == first.to }) > count(hops, func(other hop) bool { return other.to == first.to })
+	})
+}
+
+// precedesItsJobRecord reports whether an actor has never run, and its driver's node had trouble with the control plane when it was created.
+func precedesItsJobRecord(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		driver := x.job.driver.node
+		return len(x.runs) == 0 && x.owner() != driver && h.disturbed(driver, x.at-2*commitTime, x.at)
+	}, scenario.Actor)
+}
+
+// passesThroughAGroupOwner reports whether work in a group was sent to the group's owner, and has not run there.
+func passesThroughAGroupOwner(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		return x.group != nil && slices.ContainsFunc(h.hops(x), func(hop hop) bool {
+			return hop.to == x.group.owner() && !slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
+		})
+	})
+}
+
+func lostADetachedGroupOwner(h *history, v *violation) bool {
+	return strings.Contains(v.text, "placement groups are left") && slices.ContainsFunc(h.works, func(x *work) bool {
+		return x.op.Kind == scenario.Group && x.op.Detached && (x.owner().wasDown(v.at) || x.owner().draining)
+	})
+}
+
 // needsADrainingNode reports whether the owner or a host of an actor was draining.
-func (h *history) needsADrainingNode(v *violation) bool {
-	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.anyNeed(v, func(x *work) bool {
+func needsADrainingNode(h *history, v *violation) bool {
+	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && anyNeed(h, v, func(x *work) bool {
 		return slices.ContainsFunc(h.handlers(x), func(n *node) bool { return n.draining })
 	}, scenario.Actor)
 }
 
 // lostItsJobLink reports whether a fault has closed a link of some work's job, on a node that has created or run the work. A detached actor
 // that was restarted after the loss of its owner has a job that no driver has started.
-func (h *history) lostItsJobLink(v *violation) bool {
-	return h.anyNeed(v, func(x *work) bool {
-		return slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool {
+func lostItsJobLink(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		return slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool {
 			ofJob := l.belongsTo(x.job) || x.outlivesDriver && !slices.ContainsFunc(h.jobs, l.belongsTo)
 			return ofJob && slices.Contains(h.handlers(x), l.nodes[1]) && !l.nodes[1].wasDown(v.at) && (l.broken || l.nodes[0].wasDown(v.at))
 		})
 	})
 }
 
-// isInARelayedCall reports whether the ref of some work was used by a call that has passed through a third node, and whose result was stored.
-func (h *history) isInARelayedCall(v *violation) bool {
-	return v.work != nil && slices.ContainsFunc(h.works, func(call *work) bool {
-		uses := slices.Contains(slices.Concat(h.needs(call), call.refs), v.work)
-		return uses && call.op.Kind == scenario.Call && call.op.Stored && h.isRelayed(&violation{work: call})
-	})
-}
-
 // runsAwayFromItsOwner reports whether an actor was forwarded.
-func (h *history) runsAwayFromItsOwner(v *violation) bool { return len(h.hops(v.work)) > 0 }
+func runsAwayFromItsOwner(h *history, v *violation) bool { return len(h.hops(v.work)) > 0 }
 
-func (h *history) lostAHoldOnItsHandle(v *violation) bool {
-	return slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool { return l.mentions(v.work) })
+func lostAHoldOnItsHandle(h *history, v *violation) bool {
+	return slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(v.work) })
 }
 
 // lostAMiddleNode reports whether a value's ref has travelled over a link that has closed, while its owner lived.
-func (h *history) lostAMiddleNode(v *violation) bool {
-	return h.anyNeed(v, func(x *work) bool {
-		return !x.owner().wasDown(v.at) && slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool { return l.mentions(x) })
+func lostAMiddleNode(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		return !x.owner().wasDown(v.at) && slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(x) })
 	}, scenario.Put, scenario.Task, scenario.Call)
 }
 
-func (h *history) lostAGroupOwner(v *violation) bool {
-	return h.anyNeed(v, func(x *work) bool {
-		return x.group != nil && (x.group.owner().wasDown(v.at) || slices.ContainsFunc(h.closedLinks(v.at), func(l *link) bool { return l.mentions(x.group) }))
+func lostAGroupOwner(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		return x.group != nil && (x.group.owner().wasDown(v.at) || x.group.owner().draining || slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(x.group) }))
 	})
 }
 
 // lostItsOwner reports whether the node that has created an actor was down, or a link over which its constructor was sent had closed.
-func (h *history) lostItsOwner(v *violation) bool {
-	closed := h.closedLinks(v.at)
-	return h.anyNeed(v, func(x *work) bool {
+func lostItsOwner(h *history, v *violation) bool {
+	closed := closedLinks(h, v.at)
+	return anyNeed(h, v, func(x *work) bool {
 		return x.owner().wasDown(v.at) || slices.ContainsFunc(h.hops(x), func(hop hop) bool { return slices.Contains(closed, hop.link) })
 	}, scenario.Actor)
 }
 
-func (h *history) lostAnObjectOwner(v *violation) bool {
-	return h.anyNeed(v, func(x *work) bool { return x.owner().wasDown(v.at) }, scenario.Put, scenario.Task, scenario.Call)
+func lostAnObjectOwner(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool { return x.owner().wasDown(v.at) }, scenario.Put, scenario.Task, scenario.Call)
 }

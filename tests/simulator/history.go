@@ -86,8 +86,10 @@ type work struct {
 
 	actor, group *work
 	sequence     int     // the number of its Submit in its process
+	handle       *work   // what the caller has named as the actor, which may be an alias
+	unresolved   bool    // that handle was a get-if-exists without an answer
 	pickled      bool    // the caller has got the handle from outside the cluster
-	args, refs   []*work // what is passed as a value, and what travels inside the arguments
+	args         []*work // what is passed as a value
 
 	runs []*run
 	// received lists the processes that were told to run it, whether or not they have started it.

@@ -62,13 +62,14 @@ func (h *history) checkIncarnation(r *run) {
 func (in *incarnation) isStopping() bool { return in.process.killed }
 
 // checkOrder checks the first start of a call in an incarnation. A call whose result is being reconstructed has had its turn.
+// A get-if-exists stands for no actor until it is answered, so its calls keep their order only among themselves until then.
 func (h *history) checkOrder(r *run) {
 	x, in := r.work, r.incarnation
 	if slices.Contains(in.started, x) || slices.ContainsFunc(x.runs, func(earlier *run) bool { return earlier.finished != 0 && x.op.Stored }) {
 		return
 	}
 	for _, other := range in.started {
-		if other.parent.process == x.parent.process && other.sequence > x.sequence && !in.actor.op.Concurrent {
+		if other.parent.process == x.parent.process && (other.handle == x.handle || !x.unresolved) && other.sequence > x.sequence && !in.actor.op.Concurrent {
 			h.report(outOfOrder, x, r, "call %v starts after %v, which %s has made later", x, other, x.parent.process.name)
 		}
 	}
@@ -146,10 +147,12 @@ func (h *history) checkError(x *work, reader *run, e *mobulav1.ErrorValue) {
 		return
 	}
 	symptom := valueIsLost
-	if x.op.Kind == scenario.Call {
+	switch x.op.Kind {
+	case scenario.Call:
 		symptom = callFails
-	} else if x.op.Kind == scenario.Group {
+	case scenario.Group:
 		symptom = groupFails
+	default:
 	}
 	h.report(symptom, x, reader, "%v gets an error for %v: %s", reader, x, describe(e)).err = e
 }

@@ -163,7 +163,7 @@ func (n *node) exit() {
 }
 
 // pause stops the node's process. Its timers still expire, as they would at the moment when the process continues.
-func (n *node) pause() { n.thaw = service.Freeze(n.manager) }
+func (n *node) pause() { n.thaw = n.manager.Freeze() }
 
 func (n *node) resume() {
 	if thaw := n.thaw; thaw != nil {

@@ -32,11 +32,7 @@ func (s *script) submit(op *scenario.Op, actor *ref) {
 	}
 	if actor != nil {
 		x.actor, x.job, x.pickled, m.ActorId = actor.work, actor.work.job, actor.pickled, actor.work.id[:]
-	}
-	for _, name := range op.Refs {
-		if r := s.lookUp(name); r != nil {
-			x.refs = append(x.refs, r.work)
-		}
+		x.handle, x.unresolved = actor.work, actor.work.op.GetIfExists && actor.held && p.objects[actor.object()].expected
 	}
 	for _, name := range op.Args {
 		if arg := s.lookUp(name); arg != nil {

@@ -11,7 +11,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
@@ -102,7 +101,7 @@ func (w *world) leftovers(fail failure) {
 	var left []string
 	for _, m := range w.machines {
 		if n := m.node; n.exited == 0 {
-			if text := service.Leftovers(n.manager); text != "" {
+			if text := n.manager.Leftovers(); text != "" {
 				left = append(left, fmt.Sprintf("%v: %s.", n, text))
 			}
 			for e := range view.Effects(n.ref.GetNodeId(), 0) {

@@ -27,7 +27,11 @@ func (s *script) runAttempt() []byte {
 	x, op := s.work, s.work.op
 	s.unpack(x, decode[mobulav1.Value](s.attempt.GetArgs()))
 	for _, arg := range s.attempt.GetResolved() {
-		s.unpack(x.args[arg.GetPosition()], decode[mobulav1.Value](arg.GetValue()))
+		if value := arg.GetValue(); len(value) > 0 {
+			s.unpack(x.args[arg.GetPosition()], decode[mobulav1.Value](value))
+		} else { // The argument was lost after the constructor had been scheduled.
+			s.fetch(x.args[arg.GetPosition()], id.Object(arg.GetObjectId()))
+		}
 	}
 	s.execute(op.Body)
 	items := 0

@@ -72,7 +72,7 @@ func (h *history) hasReported(symptom Symptom, x *work) bool {
 // explainViolations returns the violations with their causes. It runs at the end, when the history has all the evidence.
 func (h *history) explainViolations() (found []Violation) {
 	for _, v := range h.violations {
-		found = append(found, Violation{Symptom: v.symptom, Text: h.trace.withNames(v.text), Cause: h.causeOf(v)})
+		found = append(found, Violation{Symptom: v.symptom, Text: h.trace.withNames(v.text), Cause: causeOf(h, v)})
 	}
 	return found
 }

@@ -92,6 +92,9 @@ func (wk *worker) advance(l *lane) {
 				s.history.event("%v returns", a.run)
 			}
 			wk.reply(a, result)
+			if in := a.run.incarnation; a.run.cancelled && in != nil && in.actor == a.run.work && in.ended == 0 { // The constructor has failed.
+				wk.dropActor(in.id)
+			}
 			wk.process.releaseAll(s.vars)
 			l.running--
 			wk.advance(l)

@@ -162,7 +162,7 @@ func (g *generator) extend(s *script, steps int) {
 // useEverything reads each value of a driver, and calls each of its actors, which return what they have kept.
 func (g *generator) useEverything(s *script) {
 	g.budget = 0
-	for i := 0; i < len(s.vars); i++ {
+	for i := 0; i < len(s.vars); i++ { //nolint:intrange // The list grows.
 		switch v := s.vars[i]; {
 		case v.isActor():
 			o := g.apply(s, Call, v)
@@ -230,8 +230,11 @@ func (g *generator) use(s *script, v *variable) {
 	switch {
 	case g.budget <= 0 || g.chance(25):
 	case g.chance(45):
-		s.passOn = v
-		pick(g, (*generator).task, (*generator).task, (*generator).call)(g, s)
+		if s.passOn = v; g.IntN(3) < 2 {
+			g.task(s)
+		} else {
+			g.call(s)
+		}
 	case v.isActor():
 		g.callActor(s, v)
 	case v.isValue() && s.mayWait:
@@ -364,6 +367,6 @@ func (g *generator) stop(s *script) {
 
 func (g *generator) sleep(s *script) {
 	o := g.newOp(Sleep)
-	o.Duration = pick[time.Duration](g, 2, 20, 200, 500, 1500) * time.Millisecond
+	o.Duration = time.Duration(pick(g, 2, 20, 200, 500, 1500)) * time.Millisecond
 	s.ops = append(s.ops, o)
 }
