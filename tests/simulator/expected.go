@@ -33,6 +33,7 @@ var Causes = []*Cause{
 		"a call passes through a third node", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, streamGap, hang},
 		isRelayed,
 	},
+	{"a call that passes through a node twice leaves its lineage there", "3", []Symptom{leftOnNode}, passesThroughANodeTwice},
 	{"a call needs its job on a node that drains", "3", []Symptom{lookupFails, callFails}, needsADrainingNode},
 	{
 		"each node decides alone what outlives a driver", "4",
@@ -61,6 +62,7 @@ var Causes = []*Cause{
 	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
 	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
+	{"a node that has refused a constructor keeps the entry of an actor that it has called", "7", []Symptom{leftOnNode}, refusedAnActorThatItCalls},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
 	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, lostAnObjectOwner},
 }
@@ -125,6 +127,25 @@ func isRelayed(h *history, v *violation) bool {
 		hosts := h.handlers(call)
 		return slices.ContainsFunc(h.hops(call), func(hop hop) bool { return hop.from != call.owner() || !slices.Contains(hosts, hop.to) })
 	}, scenario.Call)
+}
+
+// passesThroughANodeTwice reports whether only objects are left, and a call with a stored result was sent to one node twice.
+func passesThroughANodeTwice(h *history, v *violation) bool {
+	return strings.Contains(v.text, "objects are left") && !strings.Contains(v.text, "actors are left") && slices.ContainsFunc(h.works, func(x *work) bool {
+		hops := h.hops(x)
+		return x.op.Kind == scenario.Call && x.op.Stored && slices.ContainsFunc(hops, func(first hop) bool {
+			return strings.HasPrefix(v.text, first.to.name+":") && count(hops, func(other hop) bool { return other.to == first.to }) > 1
+		})
+	})
+}
+
+// refusedAnActorThatItCalls reports whether a dead actor is left, and a constructor that has never run was sent to the node of a caller.
+func refusedAnActorThatItCalls(h *history, v *violation) bool {
+	return strings.HasSuffix(v.text, " is DEAD.") && slices.ContainsFunc(h.works, func(call *work) bool {
+		return call.op.Kind == scenario.Call && call.actor != nil && len(call.actor.runs) == 0 && slices.ContainsFunc(h.hops(call.actor), func(hop hop) bool {
+			return hop.to == call.owner() && strings.HasPrefix(v.text, hop.to.name+":")
+		})
+	})
 }
 
 // lostItsRoute reports whether a link of the caller's node has closed, over which the actor's handle had travelled.
