@@ -123,7 +123,9 @@ def _describe(path: str, value: object, package: str) -> Iterator[str]:
         return
     own = [base for base in value.__mro__ if _is_from(base, package)]
     for name in sorted({name for base in own for name in (*vars(base), *inspect.get_annotations(base))}):
-        if not name.startswith("_") or name in _SPECIAL_METHODS:
+        # A class may have a member of Ray's only to raise an AttributeError that explains its absence. That member is no feature.
+        offered = hasattr(value, name) or name in _fields(value)
+        if offered and (not name.startswith("_") or name in _SPECIAL_METHODS):
             member = getattr(value, name, None)
             parameters = _parameters(member) if inspect.isfunction(member) or inspect.ismethod(member) else None
             yield f"{path}.{name}" if parameters is None else f"{path}.{name}({_format(parameters)})"

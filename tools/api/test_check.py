@@ -89,6 +89,11 @@ def test_a_name_that_only_getattr_offers_is_recorded(package):
     assert "sample:Late()" in python_api.features("sample")
 
 
+def test_a_member_that_only_refuses_is_not_recorded(package):
+    package("class _Refusal:\n    def __get__(self, *_):\n        raise AttributeError\nclass Row:\n    kept = 1\n    refused = _Refusal()")
+    assert python_api.features("sample") == ["sample", "sample.extra", "sample:Row()", "sample:Row.kept"]
+
+
 SIGNATURES = [
     "", "a", "a=", "a, b", "a, b=", "b, a", "a=, b=", "a, /", "a, /, b=", "a, *, b", "a, *, b=", "*, a", "*args", "a, *args", "**kw", "a, **kw",
     "*args, **kw",
