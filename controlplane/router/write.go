@@ -70,7 +70,8 @@ func (r *Router) applyStage(ctx context.Context, zero *state.View, of *mobulav1.
 	err := each(len(shares), func(i int) (err error) {
 		s := &shares[i]
 		if err = r.Mirror(ctx, zero, s.shard); err == nil {
-			s.result, err = r.shards()[s.shard].Apply(ctx, &mobulav1.Batch{ClientId: of.GetClientId(), Acked: of.GetAcked(), Commands: s.commands})
+			part := &mobulav1.Batch{ClientId: of.GetClientId(), Acked: of.GetAcked(), Sender: of.GetSender(), Commands: s.commands}
+			s.result, err = r.shards()[s.shard].Apply(ctx, part)
 		}
 		return err
 	})

@@ -12,6 +12,8 @@
 //   - A command is applied once, however often it arrives: results are remembered by (client, sequence). A client tells up to
 //     which sequence it will not repeat itself; beyond that, each client has a window of results, and the client that was silent
 //     longest is forgotten first. A request id below the window is answered FORGOTTEN, never applied.
+//   - A dead node changes nothing. A batch from a node names the node's epoch, and its commands are refused unless that epoch is alive.
+//     The exception is RegisterNode.
 //   - An entry that holds an unknown command, or has an unknown version, is refused with a [HaltError] before anything of it is
 //     applied. The caller must stop applying for good: skipping would make replicas differ.
 //   - What a node has to do because of a change is an effect. It waits in the state, and so in snapshots, until the node

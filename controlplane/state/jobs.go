@@ -34,31 +34,46 @@ func (s *State) startJob(c *mobulav1.StartJob) *mobulav1.CommandResult {
 	return ok()
 }
 
-// finishJob ends a job and tells the nodes.
+// finishJob ends a job.
 func (s *State) finishJob(c *mobulav1.FinishJob) *mobulav1.CommandResult {
 	job, refused := s.running(c.GetJobId())
 	if refused != nil {
 		return refused
 	}
-	if refused := s.roomForEffects(s.nodes.len() - s.deadNodes.len()); refused != nil {
+	if refused := s.roomForEffects(s.nodes.len() - s.deadNodes.len()); refused != nil && s.version == 1 {
 		return refused
 	}
 	s.endJob(job, c.GetStatus(), c.GetCause())
 	return ok()
 }
 
-// endJob ends a running job with its work, and tells every living node.
+// endJob ends a running job with its work.
 func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause *mobulav1.Cause) {
 	next := proto.CloneOf(job)
 	next.Status, next.Cause = status, cause
 	next.EndedUnixNs, next.EndedRevision = s.now, s.advance()
 	s.putJob(next)
 	s.endWorkOf(string(job.GetJobId()))
-	for _, node := range s.nodes.from("") {
-		if !dead(node) {
-			s.addEffect(&mobulav1.Effect{Node: node.GetRef(), Kind: &mobulav1.Effect_EndJob{EndJob: &mobulav1.EndJobEffect{JobId: job.GetJobId()}}})
-		}
+	for _, node := range s.toldOfEnd(job) {
+		s.addEffect(&mobulav1.Effect{Node: node, Kind: &mobulav1.Effect_EndJob{EndJob: &mobulav1.EndJobEffect{JobId: job.GetJobId()}}})
 	}
+}
+
+// toldOfEnd returns the nodes that get an effect when a job ends. Only the driver's node acts on it, and that node then tells its peers. It
+// needs no effect if it has reported the end itself.
+func (s *State) toldOfEnd(job *mobulav1.JobRecord) (nodes []*mobulav1.NodeRef) {
+	if s.version == 1 {
+		for _, node := range s.nodes.from("") {
+			if !dead(node) {
+				nodes = append(nodes, node.GetRef())
+			}
+		}
+		return nodes
+	}
+	if _, over := s.liveNode(job.GetNode()); over != nil || epochKey(s.sender) == epochKey(job.GetNode()) {
+		return nil
+	}
+	return []*mobulav1.NodeRef{job.GetNode()}
 }
 
 // endWorkOf ends the actors of a job, but for detached ones, and has its lineage swept.

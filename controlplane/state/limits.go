@@ -39,8 +39,12 @@ const (
 	MaxRemoved = 256
 )
 
-// EntryVersion is the version of the rules in this package. Entries of a newer one halt the state machine.
-const EntryVersion = 1
+// EntryVersion is the version of the rules in this package. Entries of a newer one halt the state machine. Entries of an older one are applied
+// under their own rules, so that a stored log gives the state that its writer had.
+//
+//   - Version 1 sends the end of a job to every node, and refuses that end or a drain if the outbox is full.
+//   - Version 2 adds Batch.sender, and refuses the commands of a dead node.
+const EntryVersion = 2
 
 // idSize is the length of node, job, actor, task, worker and client ids.
 const idSize = 16

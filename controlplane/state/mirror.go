@@ -9,7 +9,8 @@ import (
 
 // An actor depends on its job and its nodes, and dies with them. Every shard except shard 0 therefore keeps a mirror: a copy of the tables
 // of nodes and jobs, which Mirror commands update. The shard applies the same consequences to its own actors and lineage as shard 0 does.
-// Before using such a shard, a caller ensures that its cluster revision has reached that of shard 0.
+// Before using such a shard, a caller ensures that its cluster revision has reached that of shard 0. A command that was on its way when its
+// sender died may still arrive before the Mirror. It then counts as older than the death, whose consequences apply to what it has written.
 //
 // A node or job only moves forward (alive, draining, dead, next epoch), and a record that is not ahead of the copy is ignored. Any server
 // may therefore send a Mirror, twice or late.

@@ -68,7 +68,7 @@ func (s *State) drainNode(c *mobulav1.DrainNode) *mobulav1.CommandResult {
 	if node.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
 		return ok()
 	}
-	if refused := s.roomForEffects(1); refused != nil {
+	if refused := s.roomForEffects(1); refused != nil && s.version == 1 {
 		return refused
 	}
 	next := proto.CloneOf(node)
@@ -140,6 +140,19 @@ func (s *State) liveNode(ref *mobulav1.NodeRef) (*mobulav1.NodeRecord, *mobulav1
 		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "%s is dead: %s", epochText(ref), node.GetCause().GetMessage())
 	}
 	return node, nil
+}
+
+// refuseDeadSender returns a refusal if a node has sent the command, and its epoch is not alive. An epoch without a record is refused too,
+// because the records of dead nodes are pruned.
+func (s *State) refuseDeadSender(c *mobulav1.Command) *mobulav1.CommandResult {
+	if s.sender == nil || c.GetRegisterNode() != nil {
+		return nil
+	}
+	_, refused := s.liveNode(s.sender)
+	if refused != nil {
+		refused.Code = mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD
+	}
+	return refused
 }
 
 // cut truncates a text to MaxMessage bytes at a character boundary.

@@ -71,3 +71,65 @@ func TestLivingNodesAndJobsAreBounded(t *testing.T) {
 	r.want(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, startJob(MaxLiveJobs, 1, 1))
 	r.ok(register(1, 2))
 }
+
+func TestADeadNodeChangesNothing(t *testing.T) {
+	t.Parallel()
+	for name, die := range map[string]func(r *rig){
+		"it was declared dead": func(r *rig) { r.ok(nodeDead(1, 1)) },
+		"it has a newer epoch": func(r *rig) { r.ok(register(1, 2)) },
+		"its record is pruned": func(r *rig) {
+			r.ok(setLimits(func(l *mobulav1.StateLimits) { l.DeadNodes = 1 }))
+			r.ok(nodeDead(1, 1))
+			r.ok(register(3, 1))
+			r.ok(nodeDead(3, 1))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t)
+			r.ok(register(1, 1))
+			r.ok(register(2, 1))
+			r.ok(startJob(10, 2, 1))
+			r.ok(create(createActor(20, 10, 2, 1, "n")))
+			r.ok(putKey("k", "v"))
+			r.ok(putLineage(10, 40))
+			die(r)
+			revision := r.s.Revision()
+			r.sender = ref(1, 1)
+			for _, c := range []*mobulav1.Command{
+				drain(2), nodeDead(2, 1), startJob(11, 2, 1), finishJob(10), putKey("k", "w"), putLineage(10, 41),
+				create(createActor(21, 10, 2, 1, "")), actorAlive(20, 1, 2, 1), actorDead(20, 1, crashed), endActor(20, true),
+				{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{ActorId: id16(20), From: id16(2), Node: ref(2, 1)}}},
+				{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: []*mobulav1.FunctionRecord{{JobId: id16(10), Name: "f"}}}}},
+				{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: "ns", Key: "k"}}},
+				{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &mobulav1.DeleteLineage{TaskIds: id16(40)}}},
+				{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref(2, 1), Through: 1}}},
+			} {
+				r.want(codeFenced, c)
+			}
+			if r.s.Revision() != revision {
+				t.Error("the state has changed")
+			}
+			r.sender = ref(1, 3)
+			r.want(codeFenced, putKey("k", "before the registration"))
+			r.ok(register(1, 3))
+			r.ok(putKey("k", "of the next epoch"))
+			r.sender = nil
+			r.ok(putKey("k", "of the command line"))
+		})
+	}
+}
+
+func TestACommandThatWasAppliedKeepsItsResultAfterItsSenderHasDied(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.ok(register(1, 1))
+	early, late := putKey("early", "v"), putKey("late", "v")
+	early.Sequence, late.Sequence = 1, 2
+	r.batch(&mobulav1.Batch{ClientId: id16(1), Sender: ref(1, 1), Commands: []*mobulav1.Command{early}})
+	r.ok(nodeDead(1, 1))
+	got := r.batch(&mobulav1.Batch{ClientId: id16(1), Sender: ref(1, 1), Commands: []*mobulav1.Command{early, late}}).GetResults()
+	if got[0].GetCode() != codeOK || got[1].GetCode() != codeFenced {
+		t.Errorf("the results are %v", got)
+	}
+}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strconv"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -18,7 +19,7 @@ func TestEffectsWaitUntilAcknowledgedOrMoot(t *testing.T) {
 	r.ok(drain(2)) // Said twice.
 	r.ok(finishJob(10))
 	if one, two := r.effects(1), r.effects(2); len(one) != 2 || one[0].GetEndActor() == nil || one[1].GetEndJob() == nil ||
-		len(two) != 2 || two[0].GetDrain() == nil || two[1].GetEndJob() == nil {
+		len(two) != 1 || two[0].GetDrain() == nil {
 		t.Fatalf("effects: %v, %v", one, two)
 	}
 	if r.name("n") != nil {
@@ -29,7 +30,7 @@ func TestEffectsWaitUntilAcknowledgedOrMoot(t *testing.T) {
 	}
 	r.ok(ack(1, r.effects(1)[0].GetId()))
 	r.ok(ack(1, r.effects(1)[0].GetId()-1)) // An older one, late.
-	if one, two := r.effects(1), r.effects(2); len(one) != 1 || len(two) != 2 {
+	if one, two := r.effects(1), r.effects(2); len(one) != 1 || len(two) != 1 {
 		t.Fatalf("after the acknowledgement: %v, %v", one, two)
 	}
 	restored := r.restore()
@@ -43,19 +44,62 @@ func TestEffectsWaitUntilAcknowledgedOrMoot(t *testing.T) {
 	r.want(codeEnded, ack(2, 1))
 }
 
-func TestEffectsAreBounded(t *testing.T) {
+func TestAFullOutboxRefusesOnlyTheEndOfAnActor(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.ok(setLimits(func(l *mobulav1.StateLimits) { l.Effects = 1 }))
 	r.ok(register(1, 1))
 	r.ok(register(2, 1))
 	r.ok(startJob(10, 1, 1))
+	r.ok(create(createActor(20, 10, 1, 1, "")))
 	r.ok(drain(1))
 	revision := r.s.Revision()
-	r.want(codeLimit, drain(2))
-	r.want(codeLimit, finishJob(10))
-	if r.job(10).GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING || r.s.Revision() != revision {
+	r.want(codeLimit, endActor(20, true))
+	if r.actor(20).GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_PENDING || r.s.Revision() != revision {
 		t.Error("a refused command changed something")
 	}
-	r.ok(nodeDead(1, 1)) // Never refused.
+	r.ok(drain(2))
+	r.ok(finishJob(10))
+	r.ok(nodeDead(1, 1))
+}
+
+// No node acknowledges an effect before the last job has ended.
+func TestAllJobsOfALargeClusterCanEndAtOnce(t *testing.T) {
+	t.Parallel()
+	const nodes, jobs = 1000, 100
+	for name, c := range map[string]struct {
+		end     func(r *rig, job int)
+		effects int
+	}{
+		"their drivers exit": {end: func(r *rig, job int) {
+			r.sender = ref(job, 1)
+			r.ok(finishJob(job))
+		}},
+		"a tool stops them":   {end: func(r *rig, job int) { r.ok(finishJob(job)) }, effects: jobs},
+		"their nodes die":     {end: func(r *rig, job int) { r.ok(nodeDead(job, 1)) }},
+		"their nodes restart": {end: func(r *rig, job int) { r.ok(register(job, 2)) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t)
+			for node := range nodes {
+				r.ok(register(node, 1))
+			}
+			for job := range jobs { // The driver of each job is on the node with the same number.
+				r.ok(startJob(job, job, 1))
+				r.ok(create(createActor(job, job, nodes-1-job, 1, strconv.Itoa(job))))
+			}
+			for job := range jobs {
+				c.end(r, job)
+			}
+			for job := range jobs {
+				if runs(r.job(job)) || r.name(strconv.Itoa(job)) != nil || len(r.effects(job)) != c.effects/jobs {
+					t.Fatalf("job %d is %v, its name is %v, and its node has the effects %v", job, r.job(job), r.name(strconv.Itoa(job)), r.effects(job))
+				}
+			}
+			if got := r.s.outbox.len(); got != c.effects {
+				t.Errorf("%d effects wait, want %d", got, c.effects)
+			}
+		})
+	}
 }

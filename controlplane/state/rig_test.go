@@ -15,6 +15,7 @@ type rig struct {
 	sequence uint64
 	now      int64
 	changes  []Change
+	sender   *mobulav1.NodeRef // of the batches that apply sends; may be nil
 }
 
 func newRig(t *testing.T) *rig {
@@ -26,7 +27,7 @@ func (r *rig) apply(c *mobulav1.Command) *mobulav1.CommandResult {
 	r.t.Helper()
 	r.sequence++
 	c.Sequence = r.sequence
-	return r.batch(&mobulav1.Batch{ClientId: id16(200), Commands: []*mobulav1.Command{c}}).GetResults()[0]
+	return r.batch(&mobulav1.Batch{ClientId: id16(200), Sender: r.sender, Commands: []*mobulav1.Command{c}}).GetResults()[0]
 }
 
 func (r *rig) batch(b *mobulav1.Batch) *mobulav1.BatchResult {
@@ -180,6 +181,7 @@ const (
 	codeLimit    = mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED
 	codeShard    = mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD
 	codeForgot   = mobulav1.ResultCode_RESULT_CODE_FORGOTTEN
+	codeFenced   = mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD
 
 	crashed = mobulav1.CauseKind_CAUSE_KIND_CRASHED
 	exited  = mobulav1.CauseKind_CAUSE_KIND_EXITED

@@ -48,8 +48,10 @@ type State struct {
 
 	// The rest is about the command or entry that is being applied.
 
-	now     int64 // The entry's time.
-	mutated bool  // Whether the command has advanced the revision.
+	now     int64             // The entry's time.
+	version uint32            // The entry's version; 0 before the first entry, which stands for EntryVersion.
+	sender  *mobulav1.NodeRef // The node that has sent the batch, or nil.
+	mutated bool              // Whether the command has advanced the revision.
 	changes []Change
 	effects bool
 }
@@ -97,14 +99,14 @@ func (s *State) Apply(entry *mobulav1.LogEntry) (Outcome, error) {
 	if err := checkKnown(entry); err != nil {
 		return Outcome{}, err
 	}
-	s.now, s.changes, s.effects = entry.GetTimeUnixNs(), nil, false
+	s.now, s.version, s.changes, s.effects = entry.GetTimeUnixNs(), entry.GetVersion(), nil, false
 	out := Outcome{Results: make([]*mobulav1.BatchResult, 0, len(entry.GetBatches()))}
 	for _, b := range entry.GetBatches() {
 		out.Results = append(out.Results, s.applyBatch(b))
 	}
 	s.sweepLineage()
 	out.Changes, out.Effects = s.changes, s.effects
-	s.changes = nil
+	s.changes, s.sender = nil, nil
 	return out, nil
 }
 
@@ -116,8 +118,8 @@ func (s *State) Limits() *mobulav1.StateLimits { return s.limits }
 
 // checkKnown looks through the whole entry before anything of it is applied, so that a halt leaves no half.
 func checkKnown(entry *mobulav1.LogEntry) error {
-	if v := entry.GetVersion(); v != EntryVersion {
-		return &HaltError{fmt.Sprintf("entry has version %d, this build knows %d", v, EntryVersion)}
+	if v := entry.GetVersion(); v == 0 || v > EntryVersion {
+		return &HaltError{fmt.Sprintf("entry has version %d, this build knows 1 to %d", v, EntryVersion)}
 	}
 	for _, b := range entry.GetBatches() {
 		for _, c := range b.GetCommands() {
@@ -138,6 +140,7 @@ func (s *State) applyBatch(b *mobulav1.Batch) *mobulav1.BatchResult {
 		}
 		return &mobulav1.BatchResult{Results: results}
 	}
+	s.sender = b.GetSender()
 	if string(b.GetClientId()) == ownClient {
 		for _, c := range b.GetCommands() {
 			results = append(results, s.applyCommand(c))
@@ -168,7 +171,7 @@ func (s *State) applyCommand(c *mobulav1.Command) *mobulav1.CommandResult {
 	s.mutated = false
 	if err := validateCommand(c); err != nil {
 		result = refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "%v", err)
-	} else {
+	} else if result = s.refuseDeadSender(c); result == nil {
 		result = s.dispatch(c)
 		if s.slots != (Slots{}) { // A shard that is adopting has not got its limits yet.
 			s.prune()

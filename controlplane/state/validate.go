@@ -40,6 +40,9 @@ func validateBatchHead(b *mobulav1.Batch) error {
 	if n := len(b.GetCommands()); n > MaxBatch {
 		return invalid("a batch has %d commands, the limit is %d", n, MaxBatch)
 	}
+	if sender := b.GetSender(); sender != nil {
+		return checkEpoch(sender)
+	}
 	return nil
 }
 

@@ -445,6 +445,8 @@ const (
 	ResultCode_RESULT_CODE_WRONG_SHARD ResultCode = 9
 	// The request id is too old: the command may have been applied, and its result is no longer known.
 	ResultCode_RESULT_CODE_FORGOTTEN ResultCode = 10
+	// The sender of its batch is not a live epoch of a node. That node must stop.
+	ResultCode_RESULT_CODE_SENDER_DEAD ResultCode = 11
 )
 
 // Enum value maps for ResultCode.
@@ -461,6 +463,7 @@ var (
 		8:  "RESULT_CODE_LIMIT_EXCEEDED",
 		9:  "RESULT_CODE_WRONG_SHARD",
 		10: "RESULT_CODE_FORGOTTEN",
+		11: "RESULT_CODE_SENDER_DEAD",
 	}
 	ResultCode_value = map[string]int32{
 		"RESULT_CODE_UNSPECIFIED":      0,
@@ -474,6 +477,7 @@ var (
 		"RESULT_CODE_LIMIT_EXCEEDED":   8,
 		"RESULT_CODE_WRONG_SHARD":      9,
 		"RESULT_CODE_FORGOTTEN":        10,
+		"RESULT_CODE_SENDER_DEAD":      11,
 	}
 )
 
@@ -3002,7 +3006,8 @@ func (x *StartJob) GetNode() *NodeRef {
 	return nil
 }
 
-// FinishJob ends a job: its actors die unless they are detached, and its lineage is deleted. A job that has ended stays as it is.
+// FinishJob ends a job: its actors die unless they are detached, and its lineage is deleted. A job that has ended stays as it is. No limit
+// of the state refuses the command.
 type FinishJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes.
@@ -3865,7 +3870,7 @@ type StateLimits struct {
 	KeyBytes uint64 `protobuf:"varint,6,opt,name=key_bytes,json=keyBytes,proto3" json:"key_bytes,omitempty"`
 	// The maximum bytes of lineage. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	LineageBytes uint64 `protobuf:"varint,7,opt,name=lineage_bytes,json=lineageBytes,proto3" json:"lineage_bytes,omitempty"`
-	// The maximum number of pending effects. A command that exceeds it is refused as LIMIT_EXCEEDED.
+	// The maximum number of pending effects. An EndActor that exceeds it is refused as LIMIT_EXCEEDED.
 	Effects uint32 `protobuf:"varint,8,opt,name=effects,proto3" json:"effects,omitempty"`
 	// The maximum number of actors that are not dead. A command that exceeds it is refused as LIMIT_EXCEEDED.
 	LiveActors uint32 `protobuf:"varint,9,opt,name=live_actors,json=liveActors,proto3" json:"live_actors,omitempty"`
@@ -4596,7 +4601,10 @@ type Batch struct {
 	// The client will not repeat any command up to this sequence number, so their results may be forgotten.
 	Acked uint64 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
 	// The commands; at most 4,096.
-	Commands      []*Command `protobuf:"bytes,3,rep,name=commands,proto3" json:"commands,omitempty"`
+	Commands []*Command `protobuf:"bytes,3,rep,name=commands,proto3" json:"commands,omitempty"`
+	// The epoch of the node that sends the commands. Unless that epoch is alive, every command but RegisterNode is refused as SENDER_DEAD.
+	// It is absent if the commands come from the control plane, a service or the command line.
+	Sender        *NodeRef `protobuf:"bytes,4,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4648,6 +4656,13 @@ func (x *Batch) GetAcked() uint64 {
 func (x *Batch) GetCommands() []*Command {
 	if x != nil {
 		return x.Commands
+	}
+	return nil
+}
+
+func (x *Batch) GetSender() *NodeRef {
+	if x != nil {
+		return x.Sender
 	}
 	return nil
 }
@@ -4995,7 +5010,7 @@ func (x *EndActorEffect) GetReason() string {
 	return ""
 }
 
-// EndJobEffect tells a node that a job ended.
+// EndJobEffect tells the node of a job's driver that somebody else has ended the job.
 type EndJobEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes.
@@ -7690,11 +7705,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\aexisted\x18\x06 \x01(\bR\aexisted\x12\x18\n" +
 	"\aversion\x18\a \x01(\x04R\aversion\x12 \n" +
 	"\vincarnation\x18\b \x01(\rR\vincarnation\x12\x16\n" +
-	"\x06spared\x18\t \x01(\rR\x06spared\"j\n" +
+	"\x06spared\x18\t \x01(\rR\x06spared\"\x96\x01\n" +
 	"\x05Batch\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\fR\bclientId\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x12.\n" +
-	"\bcommands\x18\x03 \x03(\v2\x12.mobula.v1.CommandR\bcommands\"A\n" +
+	"\bcommands\x18\x03 \x03(\v2\x12.mobula.v1.CommandR\bcommands\x12*\n" +
+	"\x06sender\x18\x04 \x01(\v2\x12.mobula.v1.NodeRefR\x06sender\"A\n" +
 	"\vBatchResult\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.mobula.v1.CommandResultR\aresults\"r\n" +
 	"\bLogEntry\x12\x18\n" +
@@ -7919,7 +7935,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x19SERVER_STATUS_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15SERVER_STATUS_JOINING\x10\x01\x12\x18\n" +
 	"\x14SERVER_STATUS_VOTING\x10\x02\x12\x19\n" +
-	"\x15SERVER_STATUS_LEAVING\x10\x03*\xba\x02\n" +
+	"\x15SERVER_STATUS_LEAVING\x10\x03*\xd7\x02\n" +
 	"\n" +
 	"ResultCode\x12\x1b\n" +
 	"\x17RESULT_CODE_UNSPECIFIED\x10\x00\x12\x12\n" +
@@ -7933,7 +7949,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x1aRESULT_CODE_LIMIT_EXCEEDED\x10\b\x12\x1b\n" +
 	"\x17RESULT_CODE_WRONG_SHARD\x10\t\x12\x19\n" +
 	"\x15RESULT_CODE_FORGOTTEN\x10\n" +
-	"*_\n" +
+	"\x12\x1b\n" +
+	"\x17RESULT_CODE_SENDER_DEAD\x10\v*_\n" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x01\x12\x15\n" +
@@ -8150,84 +8167,85 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	44,  // 75: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
 	6,   // 76: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
 	27,  // 77: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	53,  // 78: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	54,  // 79: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 80: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	58,  // 81: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	59,  // 82: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	60,  // 83: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	53,  // 84: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	44,  // 85: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	47,  // 86: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	63,  // 87: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 88: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	61,  // 89: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	62,  // 90: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	57,  // 91: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	65,  // 92: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	74,  // 93: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	54,  // 94: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	55,  // 95: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 96: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 97: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 98: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 99: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 100: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 101: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 102: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	74,  // 103: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 104: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 105: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 106: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 107: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	57,  // 108: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	44,  // 109: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 110: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 111: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 112: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 113: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	16,  // 114: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	83,  // 115: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 116: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 117: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	85,  // 118: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	96,  // 119: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 120: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	16,  // 121: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	83,  // 122: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	89,  // 123: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 124: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 125: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 126: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	66,  // 127: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	68,  // 128: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	70,  // 129: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	72,  // 130: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	75,  // 131: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	77,  // 132: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	79,  // 133: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	81,  // 134: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	84,  // 135: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	87,  // 136: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	90,  // 137: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	92,  // 138: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	67,  // 139: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	69,  // 140: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	71,  // 141: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	73,  // 142: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	76,  // 143: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	78,  // 144: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	80,  // 145: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	82,  // 146: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	86,  // 147: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	88,  // 148: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	91,  // 149: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	93,  // 150: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	139, // [139:151] is the sub-list for method output_type
-	127, // [127:139] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	12,  // 78: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	53,  // 79: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	54,  // 80: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 81: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	58,  // 82: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	59,  // 83: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	60,  // 84: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	53,  // 85: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	44,  // 86: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	47,  // 87: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	63,  // 88: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 89: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	61,  // 90: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	62,  // 91: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	57,  // 92: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	65,  // 93: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	74,  // 94: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	54,  // 95: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	55,  // 96: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 97: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 98: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 99: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 100: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 101: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 102: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 103: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	74,  // 104: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 105: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 106: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 107: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 108: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	57,  // 109: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	44,  // 110: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 111: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 112: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 113: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 114: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	16,  // 115: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	83,  // 116: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 117: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 118: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	85,  // 119: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	96,  // 120: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 121: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	16,  // 122: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	83,  // 123: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	89,  // 124: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 125: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 126: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 127: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	66,  // 128: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	68,  // 129: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	70,  // 130: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	72,  // 131: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	75,  // 132: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	77,  // 133: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	79,  // 134: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	81,  // 135: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	84,  // 136: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	87,  // 137: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	90,  // 138: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	92,  // 139: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	67,  // 140: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	69,  // 141: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	71,  // 142: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	73,  // 143: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	76,  // 144: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	78,  // 145: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	80,  // 146: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	82,  // 147: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	86,  // 148: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	88,  // 149: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	91,  // 150: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	93,  // 151: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	140, // [140:152] is the sub-list for method output_type
+	128, // [128:140] is the sub-list for method input_type
+	128, // [128:128] is the sub-list for extension type_name
+	128, // [128:128] is the sub-list for extension extendee
+	0,   // [0:128] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }

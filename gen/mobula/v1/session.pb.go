@@ -847,6 +847,8 @@ type Hello struct {
 	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
 	// Between nodes: a random id of the link, 16 bytes. A sender that sets it answers requests to fence the link.
 	LinkId []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
+	// Between nodes: the sender's epoch. The receiver refuses an epoch that it knows to be dead.
+	Epoch uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Between nodes: the ids of the job's links with the receiver that the sender has closed since it last opened one, 16 bytes each, at most 8.
 	ClosedLinkIds []byte `protobuf:"bytes,40,opt,name=closed_link_ids,json=closedLinkIds,proto3" json:"closed_link_ids,omitempty"`
 	// Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
@@ -1103,6 +1105,13 @@ func (x *Hello) GetLinkId() []byte {
 	return nil
 }
 
+func (x *Hello) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 func (x *Hello) GetClosedLinkIds() []byte {
 	if x != nil {
 		return x.ClosedLinkIds
@@ -1327,6 +1336,8 @@ type Welcome struct {
 	TimeOptions bool `protobuf:"varint,70,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
 	Priorities bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
+	// The node's epoch. Another node closes the link if it knows that epoch to be dead.
+	Epoch uint64 `protobuf:"varint,20,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Whether the node applies Hello.previous and answers Query.adopt.
 	Adopts bool `protobuf:"varint,60,opt,name=adopts,proto3" json:"adopts,omitempty"`
 	// Whether the node uses the portable back end. Its descriptors cannot be opened through /proc, and it answers Query.copy_block.
@@ -1503,6 +1514,13 @@ func (x *Welcome) GetPriorities() bool {
 		return x.Priorities
 	}
 	return false
+}
+
+func (x *Welcome) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 func (x *Welcome) GetAdopts() bool {
@@ -5844,8 +5862,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xed\n" +
-	"\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x83\v\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5881,7 +5898,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13driver_node_address\x18\x1a \x01(\tR\x11driverNodeAddress\x12#\n" +
 	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x18\n" +
 	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
-	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12&\n" +
+	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12\x14\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\x12&\n" +
 	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
 	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12%\n" +
 	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12!\n" +
@@ -5908,7 +5926,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xb6\x05\n" +
+	"storeBytes\"\xcc\x05\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5934,7 +5952,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\ftime_options\x18F \x01(\bR\vtimeOptions\x12\x1e\n" +
 	"\n" +
 	"priorities\x18\x13 \x01(\bR\n" +
-	"priorities\x12\x16\n" +
+	"priorities\x12\x14\n" +
+	"\x05epoch\x18\x14 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06adopts\x18< \x01(\bR\x06adopts\x12\x1a\n" +
 	"\bportable\x182 \x01(\bR\bportable\"6\n" +
 	"\aRefused\x12+\n" +

@@ -77,6 +77,7 @@ class ResultCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     RESULT_CODE_LIMIT_EXCEEDED: _ClassVar[ResultCode]
     RESULT_CODE_WRONG_SHARD: _ClassVar[ResultCode]
     RESULT_CODE_FORGOTTEN: _ClassVar[ResultCode]
+    RESULT_CODE_SENDER_DEAD: _ClassVar[ResultCode]
 
 class Consistency(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -137,6 +138,7 @@ RESULT_CODE_ENDED: ResultCode
 RESULT_CODE_LIMIT_EXCEEDED: ResultCode
 RESULT_CODE_WRONG_SHARD: ResultCode
 RESULT_CODE_FORGOTTEN: ResultCode
+RESULT_CODE_SENDER_DEAD: ResultCode
 CONSISTENCY_UNSPECIFIED: Consistency
 CONSISTENCY_LINEARIZABLE: Consistency
 CONSISTENCY_STALE: Consistency
@@ -776,14 +778,16 @@ class CommandResult(_message.Message):
     def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: bool = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ...) -> None: ...
 
 class Batch(_message.Message):
-    __slots__ = ("client_id", "acked", "commands")
+    __slots__ = ("client_id", "acked", "commands", "sender")
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     ACKED_FIELD_NUMBER: _ClassVar[int]
     COMMANDS_FIELD_NUMBER: _ClassVar[int]
+    SENDER_FIELD_NUMBER: _ClassVar[int]
     client_id: bytes
     acked: int
     commands: _containers.RepeatedCompositeFieldContainer[Command]
-    def __init__(self, client_id: _Optional[bytes] = ..., acked: _Optional[int] = ..., commands: _Optional[_Iterable[_Union[Command, _Mapping]]] = ...) -> None: ...
+    sender: NodeRef
+    def __init__(self, client_id: _Optional[bytes] = ..., acked: _Optional[int] = ..., commands: _Optional[_Iterable[_Union[Command, _Mapping]]] = ..., sender: _Optional[_Union[NodeRef, _Mapping]] = ...) -> None: ...
 
 class BatchResult(_message.Message):
     __slots__ = ("results",)

@@ -1,0 +1,43 @@
+package state
+
+import (
+	"bytes"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// storedHashes has, for each version, the hash of the state that the first build with that version has computed from testdata/version-N.jsonl.
+// That file has one entry on each line. Never change a file or a hash: add both for a new version.
+var storedHashes = map[int]string{
+	1: "f83c77e40ad85886c325427d3c9a133ce80b630347f0bbc9679b02ef0f458ba6",
+	2: "5da1c98d5f2fb539223d7fd105a41176298411ed2f3d17c6922fc4cca3dc375c",
+}
+
+func TestStoredEntriesReplayUnderTheRulesOfTheirVersion(t *testing.T) {
+	t.Parallel()
+	for version := 1; version <= EntryVersion; version++ {
+		text, err := os.ReadFile(fmt.Sprintf("testdata/version-%d.jsonl", version))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := New(0, AllSlots())
+		for line := range bytes.Lines(text) {
+			entry := new(mobulav1.LogEntry)
+			if err := protojson.Unmarshal(line, entry); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := s.Apply(entry); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if hash := s.View().Hash(); hex.EncodeToString(hash[:]) != storedHashes[version] {
+			t.Errorf("the entries of version %d give the hash %x, want %s", version, hash, storedHashes[version])
+		}
+	}
+}
