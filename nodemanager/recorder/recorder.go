@@ -4,6 +4,7 @@
 //   - Commands reach the control plane in the order in which they were queued, with one batch in flight at a time.
 //   - A batch is retried until it is answered or the node closes. Each command has a sequence number, so the control plane applies it only once.
 //   - A command that Record has queued is never dropped. Note drops its command if the queue is full.
+//   - A malformed command fails alone. A text that only people read is shortened, so that it cannot make its command malformed.
 //
 // Locking: the recorder has no lock of its own. The node's lock guards the queue, so commands are queued in the order of the events that
 // cause them. Flush, Apply, List and Run block, and must be called without that lock. All other methods need it.
@@ -62,6 +63,7 @@ type Recorder struct {
 	dropped   uint64 // the number of commands that Note has dropped since the last warning
 	lastError string // why the last attempt to send the current batch failed; empty if none has failed
 	diskFull  bool   // that failure was a full disk
+	reported  string // the kind of the last command whose refusal was logged as a warning
 }
 
 // entry is a queued command and its callback, which may be nil.
@@ -88,6 +90,7 @@ func New(ctx context.Context, client mobulav1.ControlPlaneServiceClient, loop Lo
 func (r *Recorder) Record(c *mobulav1.Command, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
 	r.queued++
 	c.Sequence = r.queued
+	shortenTexts(c)
 	r.queue = append(r.queue, entry{command: c, done: done})
 	select {
 	case r.wake <- struct{}{}:
@@ -207,10 +210,21 @@ func (r *Recorder) Run() {
 			return
 		}
 		for batch := r.takeBatch(); len(batch) > 0; batch = r.takeBatch() {
-			results, failed := r.send(batch)
-			r.loop.Event(func() { r.finish(batch, results, failed) })
+			r.deliver(batch)
 		}
 	}
+}
+
+// deliver sends a batch, and reports its outcome. One malformed command makes the control plane refuse the whole batch, so the halves of a
+// refused batch are sent by themselves.
+func (r *Recorder) deliver(batch []entry) {
+	results, failed := r.send(batch)
+	if failed.GetKind() == mobulav1.ErrorKind_ERROR_KIND_INTERNAL && len(batch) > 1 {
+		r.deliver(batch[:len(batch)/2])
+		r.deliver(batch[len(batch)/2:])
+		return
+	}
+	r.loop.Event(func() { r.finish(batch, results, failed) })
 }
 
 // takeBatch removes the next batch from the queue. It takes the node's lock.
@@ -256,7 +270,9 @@ func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.Err
 			retry.Wait(r.ctx)
 			continue
 		}
-		r.log.Error("control plane refused a batch", "error", err)
+		if len(batch) == 1 {
+			r.log.Error("control plane refused a command", "command", kindOf(batch[0].command), "error", err)
+		}
 		return nil, &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_INTERNAL, Message: "control plane: " + err.Error(),
 			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
@@ -280,7 +296,7 @@ func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, fail
 		case e.done != nil:
 			e.done(result, failed)
 		case result != nil && result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
-			r.log.Debug("control plane refused a command", "command", fmt.Sprintf("%T", e.command.GetKind()), "code", result.GetCode(), "message", result.GetMessage())
+			r.logRefusal(e.command, result)
 		}
 	}
 	r.committed = batch[len(batch)-1].command.GetSequence()
@@ -292,6 +308,18 @@ func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, fail
 		return true
 	})
 }
+
+// logRefusal logs the refusal of a command that has no callback. Most refusals only mean that the record has already changed. A limit means
+// that the record is missing, which is a warning unless it repeats the last one.
+func (r *Recorder) logRefusal(c *mobulav1.Command, result *mobulav1.CommandResult) {
+	level, kind := slog.LevelDebug, kindOf(c)
+	if result.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED && kind != r.reported {
+		level, r.reported = slog.LevelWarn, kind
+	}
+	r.log.Log(r.ctx, level, "control plane refused a command", "command", kind, "code", result.GetCode(), "message", result.GetMessage())
+}
+
+func kindOf(c *mobulav1.Command) string { return fmt.Sprintf("%T", c.GetKind()) }
 
 func isDiskFull(err error) bool {
 	for _, detail := range status.Convert(err).Details() {

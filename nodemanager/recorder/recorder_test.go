@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -26,7 +27,7 @@ func (l *fakeLoop) Event(f func()) {
 	f()
 }
 
-// fakeControlPlane fails its first calls with errs, and then accepts every command.
+// fakeControlPlane fails its first calls with errs. It then accepts every batch, unless that has a command that writes a key without a name.
 type fakeControlPlane struct {
 	mobulav1.ControlPlaneServiceClient
 	errs     []error
@@ -43,6 +44,9 @@ func (c *fakeControlPlane) ApplyCommands(_ context.Context, r *mobulav1.ApplyCom
 	c.attempts = append(c.attempts, sequences)
 	if i := len(c.attempts) - 1; i < len(c.errs) {
 		return nil, c.errs[i]
+	}
+	if slices.ContainsFunc(r.GetBatch().GetCommands(), func(m *mobulav1.Command) bool { return m.GetPutKey() != nil && m.GetPutKey().GetKey() == "" }) {
+		return nil, status.Error(codes.InvalidArgument, "key is empty")
 	}
 	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
 }
@@ -130,6 +134,47 @@ func TestLongCommandsAreSplitIntoSeveralBatches(t *testing.T) {
 		}
 		if size == 0 || size > 3<<20 {
 			t.Fatalf("a batch has %d bytes", size)
+		}
+	}
+}
+
+func TestAMalformedCommandFailsAlone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newRecorder(t)
+		var applied []int
+		for i, key := range []string{"a", "b", "", "d", "e", ""} {
+			c := &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Key: key}}}
+			r.Record(c, func(_ *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
+				if failed == nil {
+					applied = append(applied, i)
+				}
+			})
+		}
+		go r.Run()
+		if err := r.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if want := []int{0, 1, 3, 4}; !slices.Equal(applied, want) {
+			t.Errorf("the commands %v were applied, want %v", applied, want)
+		}
+	})
+}
+
+func TestTextsForPeopleFitTheLimitsOfTheControlPlane(t *testing.T) {
+	t.Parallel()
+	r, _ := newRecorder(t)
+	for _, text := range []string{strings.Repeat("é", messageMax), "a\xffb"} {
+		start, drain := &mobulav1.StartJob{Program: text}, &mobulav1.DrainNode{Reason: text}
+		job, actor := &mobulav1.Cause{Message: text}, &mobulav1.Cause{Message: text}
+		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: start}}, nil)
+		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: drain}}, nil)
+		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: &mobulav1.FinishJob{Cause: job}}}, nil)
+		r.Note(&mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{Cause: actor}}})
+		for i, got := range []string{start.GetProgram(), drain.GetReason(), job.GetMessage(), actor.GetMessage()} {
+			if got == "" || len(got) > messageMax || i == 0 && len(got) > nameMax || !utf8.ValidString(got) {
+				t.Errorf("text %d has %d bytes: %.20q", i, len(got), got)
+			}
 		}
 	}
 }

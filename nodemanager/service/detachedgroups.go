@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -83,7 +84,12 @@ func (dg *detachedGroups) save(p *placementGroup) {
 	if p.multiNode != nil && p.multiNode.Usable() {
 		m.BundleNodes = nodeBytes(p.multiNode.Nodes())
 	}
-	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), encodeDetachedGroup(m), 0), nil)
+	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), encodeDetachedGroup(m), 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
+			dg.jobs.warnOnce(p.job, fmt.Sprintf("The detached placement group %x will be lost with this node, because the cluster's key-value table is full.", p.id),
+				"Delete some keys, and create the group again.")
+		}
+	})
 }
 
 // ownerOf returns the owner of a detached group as far as this node knows. That node may be dead.

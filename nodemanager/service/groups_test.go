@@ -327,3 +327,17 @@ func TestAFallbackMayListSeveralValues(t *testing.T) {
 		t.Errorf("the result is %q", got)
 	}
 }
+
+func TestADetachedGroupThatCannotBeStoredWarnsItsDriver(t *testing.T) {
+	t.Parallel()
+	w := open(t, fourCPUs, func(c *Config) { c.Persistent = true })
+	w.control.locked(func() { w.control.full = true })
+	d, release := w.driver(), w.control.hold()
+	if _, e := d.group(1, func(q *mobulav1.CreatePlacementGroup) { q.Detached = true }, 1); e != nil {
+		t.Fatal(e)
+	}
+	release()
+	if text := d.warning(); !strings.Contains(text, "key-value table is full") {
+		t.Errorf("the warning is %q", text)
+	}
+}

@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -43,6 +44,7 @@ type jobTable struct {
 
 	byID     map[id.Job]*job
 	ownerEnd *mobulav1.JobRecord // the status, cause and end of the job that owns the node; nil until its driver has exited
+	lastEnd  uint64              // the number of the last command that records the end of a job, before the node began to close
 }
 
 // drainStatus says whether the node is draining. A draining node accepts no new jobs.
@@ -275,6 +277,25 @@ func (jt *jobTable) endOfOwner(j *job) *mobulav1.JobRecord {
 // recordEnd records how a job ended. The control plane then marks the job's actors dead.
 func (jt *jobTable) recordEnd(j *job, cause error) {
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: jt.endOf(j, cause)}}, nil)
+	if !jt.loop.closing() {
+		jt.lastEnd = jt.recorder.Queued()
+	}
+}
+
+// endFlushTimeout is how long a closing node waits for the control plane to record the ends of jobs.
+const endFlushTimeout = 2 * time.Second
+
+// flushEnds waits until the control plane knows how the jobs have ended whose drivers exited before the node began to close. It would
+// otherwise record them as failed together with the node. flushEnds is called without the lock.
+func (jt *jobTable) flushEnds() {
+	jt.loop.lock()
+	pending := jt.recorder.Committed() < jt.lastEnd && jt.recorder.Available()
+	jt.loop.unlock()
+	if pending {
+		ctx, cancel := context.WithTimeout(jt.ctx, endFlushTimeout)
+		defer cancel()
+		_ = jt.recorder.Flush(ctx) // The node closes in any case.
+	}
 }
 
 // endOf describes how a job ended. cause is nil if the driver has closed its session gracefully. The job must still have that session.

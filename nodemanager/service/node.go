@@ -185,6 +185,7 @@ func (n *Node) Close() error {
 		s.conn.Fail(errShutdown)
 	}
 	n.durable.flush()
+	n.jobs.flushEnds()
 	n.loop.stopBackground()
 	n.peers.closeBulkClients()
 	return errors.Join(err, n.locations.close(), n.overflow.close(), n.artifacts.Close())

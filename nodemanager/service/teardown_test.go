@@ -3,6 +3,7 @@ package service
 import (
 	"slices"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
@@ -120,5 +121,31 @@ func (w *world) unfinishedAgrees() {
 	})
 	if len(missing) > 0 {
 		w.t.Fatalf("%d tasks have not ended and are not listed, task %v for one", len(missing), missing[0].id())
+	}
+}
+
+// The control plane would otherwise record that the job has failed together with its node.
+func TestAClosingNodeFirstRecordsTheEndOfAJob(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	release := w.control.hold()
+	w.driver().goodbye()
+	w.quiescent()
+	closed := make(chan error)
+	go func() { closed <- w.n.Close() }()
+	select {
+	case err := <-closed:
+		t.Fatalf("the node has closed without an answer: %v", err)
+	case <-time.After(endFlushTimeout / 20):
+	}
+	release()
+	if err := <-closed; err != nil {
+		t.Fatal(err)
+	}
+	succeeded := func(c *mobulav1.Command) bool {
+		return c.GetFinishJob().GetStatus() == mobulav1.JobStatus_JOB_STATUS_SUCCEEDED
+	}
+	if len(w.control.sent(succeeded)) != 1 {
+		t.Error("the job's end was not recorded")
 	}
 }
