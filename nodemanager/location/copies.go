@@ -103,8 +103,6 @@ func Check(o *Object) error {
 		return fmt.Errorf("a pull is in progress in the state %v", o.state)
 	case o.registered && o.pull.state == Idle:
 		return errors.New("the upstream lists this node as a receiver, but it does not pull")
-	case o.cfg.Legacy && o.state == Asking:
-		return errors.New("an upstream that answers no questions was asked")
 	}
 	for i := range o.copies {
 		c := &o.copies[i]

@@ -1,7 +1,6 @@
 package location
 
 import (
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -366,17 +365,6 @@ func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 		if !observed[e] && !slices.Contains(afterCacheHits, e) {
 			t.Errorf("no run has used the transition from %v when %s", e.from, e.on)
 		}
-	}
-}
-
-func TestALegacyUpstreamIsTheOnlySource(t *testing.T) {
-	t.Parallel()
-	o := New(Config{Upstream: linked(primary), Legacy: true, Owner: true})
-	request := Request{From: linked(2), Receiving: true}
-	got := slices.Concat(o.Locate(request), o.Pull(), o.FetchFailed(Unreachable, false), o.FetchFailed(Gone, false))
-	want := []Effect{{Kind: Answer, Request: request}, {Kind: Fetch, Peer: linked(primary)}, {Kind: Fetch, Peer: linked(primary)}, {Kind: Lost}}
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("the effects are %v, want %v", got, want)
 	}
 }
 

@@ -63,8 +63,6 @@ type Effect struct {
 type Config struct {
 	// Upstream is the peer at which this node holds the object. It is the zero value if the bytes are local.
 	Upstream Peer
-	// Legacy means that the upstream answers no questions and checks no stamps. Only this node then reads from it, and relays the bytes.
-	Legacy bool
 	// AtUpstream means that the upstream has said that it has the bytes.
 	AtUpstream bool
 	// Owner means that this node may replace a lost primary copy with another copy.
@@ -93,7 +91,7 @@ func New(cfg Config) *Object {
 	switch {
 	case cfg.Upstream == Peer{}:
 		o.state = Local
-	case cfg.Legacy, cfg.AtUpstream && (cfg.Small || cfg.Owner): // A borrower of a large value asks, in order to get a place in the tree.
+	case cfg.AtUpstream && (cfg.Small || cfg.Owner): // A borrower of a large value asks, in order to get a place in the tree.
 		o.state, o.origin = Located, cfg.Upstream
 	}
 	return o
@@ -142,7 +140,7 @@ func (o *Object) replaceUpstream() {
 		return
 	}
 	o.step(&o.state, copyChosen)
-	o.cfg.Upstream, o.cfg.Legacy, o.registered, o.pull.repeats = o.copies[i].Peer, false, false, 0
+	o.cfg.Upstream, o.registered, o.pull.repeats = o.copies[i].Peer, false, 0
 	o.copies = slices.Delete(o.copies, i, i+1)
 	o.emit(Effect{Kind: Keep, Peer: o.cfg.Upstream})
 }
@@ -151,9 +149,7 @@ func (o *Object) replaceUpstream() {
 func (o *Object) Arrived() []Effect {
 	o.step(&o.state, arrived)
 	o.endPull()
-	if !o.cfg.Legacy {
-		o.emit(Effect{Kind: Copied})
-	}
+	o.emit(Effect{Kind: Copied})
 	o.registered = false
 	return o.settle()
 }
@@ -216,7 +212,7 @@ func (o *Object) sourceFor(r Request, confirmed bool) (source Peer, ok bool) {
 		}
 	}
 	switch {
-	case o.state == Local, o.cfg.Legacy, confirmed && o.origin.Node == r.From.Node:
+	case o.state == Local, confirmed && o.origin.Node == r.From.Node:
 		return Peer{}, true
 	default:
 		return o.origin, usable || confirmed

@@ -59,7 +59,7 @@ func (o *Object) FetchFailed(why Failure, progress bool) []Effect {
 		p.gone = p.source.Node
 		o.dropComplete(p.gone)
 	}
-	if o.state != Moving && (p.repeats >= giveUpAfter || o.cfg.Legacy && why == Gone) {
+	if o.state != Moving && p.repeats >= giveUpAfter {
 		o.replaceUpstream()
 	}
 	return o.settle()
@@ -82,7 +82,7 @@ func (o *Object) endPull() {
 func (o *Object) servePull(confirmed bool) {
 	p := &o.pull
 	switch c := o.bestCopy(Request{Avoid: p.avoid}); {
-	case o.state == Located && (o.cfg.Legacy || confirmed && p.repeats >= relayAfter):
+	case o.state == Located && confirmed && p.repeats >= relayAfter:
 		p.source = o.cfg.Upstream
 	case o.state == Located && !slices.Contains(p.avoid, o.origin.Node):
 		p.source = o.origin

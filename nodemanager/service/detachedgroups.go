@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
@@ -43,22 +41,13 @@ func decodeDetachedGroup(key *mobulav1.KeyRecord) *mobulav1.DetachedGroup {
 	if m.UnmarshalVT(key.GetValue()) != nil {
 		return nil
 	}
-	if m.GetRequestWithSelectors() != nil {
+	if m.GetRequestWithSelectors() != nil { // Version 0.2.0 has stored such records.
 		m.Request, m.RequestWithSelectors = m.GetRequestWithSelectors(), nil
 	}
 	if len(m.GetRequest().GetPlacementGroupId()) != 16 || len(m.GetOwner().GetNodeId()) != len(id.Node{}) {
 		return nil
 	}
 	return m
-}
-
-// encodeDetachedGroup returns the value of a record's key. If the bundles have selectors, older nodes find no request in it.
-func encodeDetachedGroup(m *mobulav1.DetachedGroup) []byte {
-	if hasSelectors(m.GetRequest().GetBundles()) {
-		m = proto.CloneOf(m)
-		m.Request, m.RequestWithSelectors = nil, m.GetRequest()
-	}
-	return mustEncode(m)
 }
 
 // wasUsed reports whether this node has owned a detached group.
@@ -84,7 +73,7 @@ func (dg *detachedGroups) save(p *placementGroup) {
 	if p.multiNode != nil && p.multiNode.Usable() {
 		m.BundleNodes = nodeBytes(p.multiNode.Nodes())
 	}
-	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), encodeDetachedGroup(m), 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+	dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, hex.EncodeToString(p.id[:]), mustEncode(m), 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 		if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
 			dg.jobs.warnOnce(p.job, fmt.Sprintf("The detached placement group %x will be lost with this node, because the cluster's key-value table is full.", p.id),
 				"Delete some keys, and create the group again.")
@@ -205,7 +194,7 @@ func (dg *detachedGroups) claimIfOwnerless(ctx context.Context, key *mobulav1.Ke
 		if dg.loop.closing() || !dg.jobs.acceptsJobs() {
 			return
 		}
-		dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, key.GetKey(), encodeDetachedGroup(m), key.GetVersion()), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		dg.recorder.Record(putKeyCommand(keyspace.DetachedGroups, key.GetKey(), mustEncode(m), key.GetVersion()), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 			if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK && !dg.loop.closing() {
 				dg.log.Info("taking over a detached placement group because its owner was lost", "group", key.GetKey())
 				dg.used, dg.records[group] = true, m

@@ -280,7 +280,7 @@ func (dn *drainer) announce() {
 func (dn *drainer) onPeerDraining(l *link, m *mobulav1.Vacancy) {
 	how, round := m.GetDraining(), m.GetDrainRound()
 	if how == mobulav1.Draining_DRAINING_QUIET { // After an earlier round, the peer was allowed to call again.
-		l.quiet = dn.progress.callsPaused && (round == dn.progress.round || round == 0)
+		l.quiet = dn.progress.callsPaused && round == dn.progress.round
 		return
 	}
 	last := how == mobulav1.Draining_DRAINING_LAST

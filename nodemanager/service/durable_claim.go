@@ -117,9 +117,8 @@ func (da *durableActors) claimIfOwnerless(ctx context.Context, key *mobulav1.Key
 		da.loop.locked(func() { da.forget(aid) })
 		return nil
 	}
-	spare, err := da.serversSpareShutdowns(ctx)
 	if why == nil {
-		err = errors.Join(err, da.separateHandles(ctx, o))
+		err = da.separateHandles(ctx, o)
 	}
 	if why == nil && err == nil {
 		if err = da.files.provide(ctx, o); errors.Is(err, errLacksFile) {
@@ -131,7 +130,7 @@ func (da *durableActors) claimIfOwnerless(ctx context.Context, key *mobulav1.Key
 	case why != nil:
 		da.log.Warn("a detached actor was lost with its node, and this node cannot restart it", "name", record.GetName(), "reason", why)
 	default:
-		da.loop.locked(func() { da.claim(o, record, spare) })
+		da.loop.locked(func() { da.claim(o, record) })
 	}
 	return err
 }
@@ -146,15 +145,8 @@ func (da *durableActors) separateHandles(ctx context.Context, o *ownerlessActor)
 	return nil
 }
 
-// serversSpareShutdowns reports whether all servers are known to apply InheritActor.spare_shutdown. A server of an earlier version would
-// ignore the field, and its state would then differ from that of the others. So the field is not used during a rolling upgrade.
-func (da *durableActors) serversSpareShutdowns(ctx context.Context) (bool, error) {
-	servers, others, err := countServers(ctx, da.recorder, da.cfg.Build)
-	return servers == 1 || others == 0, err
-}
-
 // claim asks the control plane for an actor, and restarts the actor if the claim is granted.
-func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord, spareShutdown bool) {
+func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord) {
 	j, err := da.jobs.createRemote(&o.hello, o.executable)
 	if err != nil || da.loop.closing() {
 		_ = o.executable.Close() // The file is read-only, and may be nil.
@@ -163,7 +155,7 @@ func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord, 
 	j.chooseID()
 	aid := id.Actor(record.GetActorId())
 	copy(o.lost[:], record.GetNode().GetNodeId())
-	c := &mobulav1.InheritActor{ActorId: aid[:], From: o.lost[:], Node: da.nodeRef(), JobId: j.id[:], SpareShutdown: spareShutdown}
+	c := &mobulav1.InheritActor{ActorId: aid[:], From: o.lost[:], Node: da.nodeRef(), JobId: j.id[:], SpareShutdown: true}
 	da.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 		switch code := r.GetCode(); {
 		case da.loop.closing():

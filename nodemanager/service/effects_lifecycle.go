@@ -77,11 +77,7 @@ func (n *Node) linkEffect(l *link, e lifecycle.Effect) bool {
 		if e.Task.Executor() != e.Executor || e.Task.Run != 0 {
 			break // An earlier effect has stopped the task.
 		}
-		if refusal := taskBehind(e.Task).tmpl.ignoredBy(l); refusal != nil {
-			n.lifecycle.Unsendable(e.Task, refusal, n.loop.now())
-		} else {
-			n.spillback.forward(l, taskBehind(e.Task))
-		}
+		n.spillback.forward(l, taskBehind(e.Task))
 	case lifecycle.Interrupt:
 		n.spillback.stop(l, taskBehind(e.Task), e.Force)
 	case lifecycle.Progress:

@@ -35,8 +35,7 @@ const (
 //
 // A refused connection completes no fence, because a firewall or a proxy can refuse connections to a node that still runs.
 //
-// Invariant: the constructor of a next incarnation is not scheduled before the fence of the previous incarnation's link is complete. The
-// exception is a peer of an earlier version, which cannot be fenced.
+// Invariant: the constructor of a next incarnation is not scheduled before the fence of the previous incarnation's link is complete.
 //
 // run, onRequest, waitUntil and the methods that take a context run without the lock.
 type fencer struct {
@@ -57,10 +56,10 @@ type linkFence struct {
 
 // fenceKey is the progress of writing the key of a fence. The node's lock guards it.
 type fenceKey struct {
-	name     string
-	queued   bool // a write waits for its outcome
-	written  bool
-	refusals int // the writes for which the key-value table had no room
+	name    string
+	queued  bool // a write waits for its outcome
+	written bool
+	refused bool // the key-value table had no room for a write
 }
 
 // actorsAt returns the actors of this node that the peer of a link runs or is creating.
@@ -104,15 +103,15 @@ func (f *linkFence) takeRestarts() []*task {
 	return restarts
 }
 
-// begin returns the fence of a closed link, and starts it if necessary. It returns nil if the link cannot be fenced.
+// begin returns the fence of a closed link, and starts it if necessary. It returns nil if this node is closing or fences no links.
 func (fe *fencer) begin(l *link) *linkFence {
-	if l.fence != nil || !l.fenceable || fe.loop.closing() {
+	if l.fence != nil || fe.cfg.HeartbeatInterval == 0 || fe.loop.closing() {
 		return l.fence
 	}
 	f, name := &linkFence{complete: make(chan struct{})}, fmt.Sprintf("%v/%x", l.node, l.id)
 	l.fence = f
 	key := &fenceKey{name: name}
-	fe.write(l, key, false) // Whoever reads that a detached actor of the link is dead then also finds the fence, until it is complete.
+	fe.write(l, key) // Whoever reads that a detached actor of the link is dead then also finds the fence, until it is complete.
 	fe.loop.goBackground(func() {
 		if !fe.awaitPeer(fe.ctx, l, key) {
 			return
@@ -154,8 +153,7 @@ func (fe *fencer) awaitPeer(ctx context.Context, l *link, key *fenceKey) bool {
 		var seen fenceKey
 		fe.loop.locked(func() { seen = *key })
 		if !seen.queued && !seen.written {
-			useReserve := seen.refusals > 0 && fe.serversHaveReserve(ctx)
-			fe.loop.locked(func() { fe.write(l, key, useReserve) })
+			fe.loop.locked(func() { fe.write(l, key) })
 		}
 		if seen.written && fe.isConfirmed(ctx, seen.name) || fe.isDead(ctx, l) {
 			return true
@@ -166,31 +164,19 @@ func (fe *fencer) awaitPeer(ctx context.Context, l *link, key *fenceKey) bool {
 	}
 }
 
-// write queues a write of the key of a fence. It warns the driver if the key-value table has no room at the second attempt, which is the
-// first that may use the reserve.
-func (fe *fencer) write(l *link, key *fenceKey, useReserve bool) {
+// write queues a write of the key of a fence. It warns the driver once if even the reserve of the key-value table has no room.
+func (fe *fencer) write(l *link, key *fenceKey) {
 	c := putKeyCommand(keyspace.Fences, key.name, l.job.id[:], 0)
-	c.GetPutKey().UseReserve, key.queued = useReserve, true
+	c.GetPutKey().UseReserve, key.queued = true, true
 	fe.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 		key.queued, key.written = false, r.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK
-		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
-			return
-		}
-		if key.refusals++; key.refusals == 2 {
+		if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED && !key.refused {
+			key.refused = true
 			fe.jobs.warn(l.job,
 				fmt.Sprintf("The actors that ran on %s wait for their restart, because the cluster's key-value table is full: %s.", l.name(), r.GetMessage()),
 				"Delete some keys, or stop that node.")
 		}
 	})
-}
-
-// serversHaveReserve reports whether all servers are known to apply PutKey.use_reserve. The state of a server that ignores the field would
-// differ from that of the others.
-func (fe *fencer) serversHaveReserve(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, fenceCallTimeout)
-	defer cancel()
-	_, others, err := countServers(ctx, fe.recorder, fe.cfg.Build)
-	return err == nil && others == 0
 }
 
 // isConfirmed reports whether the key of a fence has been deleted.
@@ -239,7 +225,7 @@ func (fe *fencer) seemsGone(ctx context.Context, l *link, lost time.Time) bool {
 // owner fences the link first. It returns false if the owner would not do that.
 func (fe *fencer) afterOwnerIsGone(a *actor, record func()) bool {
 	l, lost := a.creation.from.link, time.Now()
-	return l.fenceable && fe.loop.goBackground(func() {
+	return fe.cfg.HeartbeatInterval > 0 && fe.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(fe.ctx, ownerWait+fe.cfg.ExtraLease)
 		defer cancel()
 		fenced := false

@@ -75,17 +75,15 @@ func TestAnActorRestartsOnlyAfterTheNodeThatWasCutOffHasStoppedIt(t *testing.T) 
 	}
 }
 
-// cutWithFullKeys breaks the link to a node that runs an actor, while the key-value table is full and the only server has the given build.
-func cutWithFullKeys(t *testing.T, build func(own string) string) (here *world, d *peer) {
+// cutWithFullKeys breaks the link to a node that runs an actor, while the key-value table is full.
+func cutWithFullKeys(t *testing.T, reserveFull bool) (here *world, d *peer) {
 	t.Helper()
 	here, there := openTwo(t, onlyThere, func(here, there *Config) { here.HeartbeatInterval, there.HeartbeatInterval = time.Hour, time.Hour })
 	d = here.driver()
 	actor := d.submit(d.template(anActor, onFarNode, alwaysRestarts))
 	there.worker().resumes(actor)
 	d.result(actor, 0)
-	server := nodeRecord(here.n.id)
-	server.GetNode().Build, server.GetNode().Labels = build(here.n.cfg.Build), []*mobulav1.NodeLabel{{Name: "mobula.dev/role", Value: "head"}}
-	here.control.locked(func() { here.control.full, here.control.servers = true, []*mobulav1.Record{server} })
+	here.control.locked(func() { here.control.full, here.control.reserveFull = true, reserveFull })
 	here.cut()
 	return here, d
 }
@@ -103,24 +101,19 @@ func (w *world) awaitFence() {
 
 func TestAFenceIsWrittenAlthoughProgramsHaveFilledTheKeys(t *testing.T) {
 	t.Parallel()
-	for _, suffix := range []string{"", "+source.89abcdef"} { // Docker and pip name the same release differently.
-		here, d := cutWithFullKeys(t, func(own string) string { return own + suffix })
-		here.awaitFence()
-		d.silence()
-	}
+	here, d := cutWithFullKeys(t, false)
+	here.awaitFence()
+	d.silence()
 }
 
-func TestAFenceThatHasNoRoomDuringAnUpgradeWarnsAndWaits(t *testing.T) {
+func TestAFenceThatHasNoRoomInTheReserveWarnsAndWaits(t *testing.T) {
 	t.Parallel()
-	here, d := cutWithFullKeys(t, func(string) string { return "another version" })
+	here, d := cutWithFullKeys(t, true)
 	if text := d.warning(); !strings.Contains(text, "key-value table is full") {
 		t.Errorf("the warning is %q", text)
 	}
-	here.control.locked(func() { here.control.full = false })
+	here.control.locked(func() { here.control.reserveFull = false })
 	here.awaitFence()
-	if unsafe := here.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey().GetUseReserve() }); len(unsafe) > 0 {
-		t.Errorf("a server of another version was sent %v", unsafe)
-	}
 }
 
 func TestANodeThatDeclinesALaterIncarnationDoesNotEndTheActor(t *testing.T) {

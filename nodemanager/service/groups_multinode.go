@@ -97,8 +97,6 @@ func (pg *placementGroups) plan(p *placementGroup, ticket int) {
 		resp, err := pg.cfg.ControlPlane.PlaceBundles(ctx, r)
 		if err != nil {
 			resp = &mobulav1.PlaceBundlesResponse{Reason: fmt.Sprintf("the control plane could not place the bundles: %v", err)}
-		} else if ignoredSelectors(r, resp) {
-			resp = &mobulav1.PlaceBundlesResponse{Never: true, Reason: "its bundles choose their nodes, and the servers must be upgraded for that"}
 		}
 		pg.loop.locked(func() { pg.onPlanned(p, ticket, resp) })
 	})
@@ -160,6 +158,7 @@ func (pg *placementGroups) reserveAt(p *placementGroup, e bundleplan.Effect) {
 	}
 	q := &mobulav1.CreatePlacementGroup{
 		PlacementGroupId: p.id[:], Bundles: bundles, Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK, WaitNs: e.Ns,
+		Detached: p.detached,
 	}
 	pg.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(pg.ctx, dialTimeout+time.Duration(e.Ns))
@@ -167,7 +166,6 @@ func (pg *placementGroups) reserveAt(p *placementGroup, e bundleplan.Effect) {
 		l, err := pg.peers.linkTo(ctx, s.job, e.Node)
 		var r *mobulav1.Reply
 		if err == nil {
-			q.Detached = p.detached && l.fenceable // A node of an earlier version would never free such bundles.
 			r, err = pg.peers.askIf(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_CreatePlacementGroup{CreatePlacementGroup: q}}, func() bool {
 				if awaited() {
 					s.links[e.Node] = l // A later release follows the request on this link.

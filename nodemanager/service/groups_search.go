@@ -26,11 +26,10 @@ type groupSearch struct {
 	peers  *peerLinks
 }
 
-// sees is placementGroup.visible for a group on another node. An older node does not report the namespace, so its named and detached groups
-// pass. That node checks them when it is asked over a link.
+// sees is placementGroup.visible for a group on another node.
 func (j *job) sees(g stateapi.OwnedGroup) bool {
 	open := g.GetDetached() || g.GetInfo().GetName() != ""
-	return bytes.Equal(g.GetJobId(), j.id[:]) || open && (g.GetNamespace() == j.namespace || g.GetNamespace() == "")
+	return bytes.Equal(g.GetJobId(), j.id[:]) || open && g.GetNamespace() == j.namespace
 }
 
 // listPeers returns the groups that other nodes own and that are visible to a job. It waits for a node that does not answer only if that node is known to

@@ -15,11 +15,6 @@ import (
 // conditionsMax limits the conditions of one bundle, and selectorsMax the different selectors of a group. The control plane has the same limits.
 const conditionsMax, selectorsMax = 64, 1024
 
-// hasSelectors reports whether any bundle has a label selector.
-func hasSelectors(bundles []*mobulav1.Bundle) bool {
-	return slices.ContainsFunc(bundles, func(b *mobulav1.Bundle) bool { return len(b.GetLabelSelector()) > 0 })
-}
-
 // validateSelectors returns the reason why the selectors of a group's bundles are invalid, or "".
 func validateSelectors(bundles []*mobulav1.Bundle) string {
 	different := make(map[string]bool)
@@ -62,12 +57,7 @@ func bundleDemand(b *mobulav1.Bundle) *mobulav1.BundleDemand {
 	return d
 }
 
-// ignoredSelectors reports whether an older server has answered a request without applying its selectors.
-func ignoredSelectors(r *mobulav1.PlaceBundlesRequest, resp *mobulav1.PlaceBundlesResponse) bool {
-	return !resp.GetLabelsApplied() && slices.ContainsFunc(r.GetBundles(), func(b *mobulav1.BundleDemand) bool { return len(b.GetLabels()) > 0 })
-}
-
-// selects reports whether a template's tasks may run on a node with these labels. An older peer does not report its labels. It passes, and
+// selects reports whether a template's tasks may run on a node with these labels. A peer that has not reported its labels yet passes, and
 // applies the selector itself.
 func (t *template) selects(has map[string]string) bool {
 	label, _ := labels.Unmet(has, t.options.GetLabelSelector())

@@ -34,34 +34,15 @@ func TestABundleWaitsOnAStandaloneNodeThatDoesNotMatch(t *testing.T) {
 	}
 }
 
-func TestAGroupIsNotPlacedByAServerThatIgnoresSelectors(t *testing.T) {
+func TestTheRecordOfAGroupWithSelectorsFromVersion020Opens(t *testing.T) {
 	t.Parallel()
-	here, _ := openTwo(t) // Its control plane does not read selectors.
-	d := here.driver()
-	if _, e := d.group(1, inZoneB, 1); e != nil {
-		t.Fatal(e)
-	}
-	if text := d.warning(); !strings.Contains(text, "the servers must be upgraded") {
-		t.Errorf("the warning is %q", text)
-	}
-}
-
-func TestOlderNodesFindNoRequestInTheRecordOfAGroupWithSelectors(t *testing.T) {
-	t.Parallel()
-	m := &mobulav1.DetachedGroup{
+	want := &mobulav1.DetachedGroup{
 		Request: &mobulav1.CreatePlacementGroup{PlacementGroupId: make([]byte, 16), Bundles: []*mobulav1.Bundle{{}}},
 		Owner:   &mobulav1.NodeRef{NodeId: make([]byte, 16)},
 	}
-	for _, selects := range []bool{false, true} {
-		if selects {
-			inZoneB(m.GetRequest())
-		}
-		value, raw := encodeDetachedGroup(m), new(mobulav1.DetachedGroup)
-		if err := raw.UnmarshalVT(value); err != nil || (raw.GetRequest() == nil) != selects {
-			t.Errorf("the stored record is %v, %v", raw, err)
-		}
-		if got := decodeDetachedGroup(&mobulav1.KeyRecord{Value: value}); !proto.Equal(got, m) {
-			t.Errorf("the record is read as %v", got)
-		}
+	inZoneB(want.GetRequest())
+	stored := mustEncode(&mobulav1.DetachedGroup{RequestWithSelectors: want.GetRequest(), Owner: want.GetOwner()})
+	if got := decodeDetachedGroup(&mobulav1.KeyRecord{Value: stored}); !proto.Equal(got, want) {
+		t.Errorf("the record is read as %v", got)
 	}
 }

@@ -32,6 +32,8 @@ type control struct {
 	servers  []*mobulav1.Record
 	ended    map[string]bool // jobs
 	gate     chan struct{}   // calls are answered when it is closed; nil: at once
+
+	reserveFull bool // with full: the reserve has no room either
 }
 
 func newControl() *control {
@@ -154,7 +156,7 @@ func (c *control) endActor(aid string) {
 
 func (c *control) putKey(m *mobulav1.PutKey, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
 	key := m.GetNamespace() + "\x00" + m.GetKey()
-	if c.full && !m.GetUseReserve() {
+	if c.full && (c.reserveFull || !m.GetUseReserve()) {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, Message: "there is no room"}
 	}
 	if c.keys[key] != nil && m.GetCondition() == mobulav1.PutKey_CONDITION_ABSENT {

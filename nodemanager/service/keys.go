@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
@@ -135,23 +134,4 @@ func actorRecords(ctx context.Context, sh *shared, objects []id.Object) (map[id.
 		}
 	}
 	return records, nil
-}
-
-// countServers returns the number of live servers, and how many of them belong to another release than the given build.
-// The part of a build after "+" is ignored, because it also depends on how the program was built.
-func countServers(ctx context.Context, r *recorder.Recorder, build string) (servers, others int, err error) {
-	release, _, _ := strings.Cut(build, "+")
-	err = r.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
-		for _, record := range records {
-			node := record.GetNode()
-			isServer := slices.ContainsFunc(node.GetLabels(), func(l *mobulav1.NodeLabel) bool { return l.GetName() == "mobula.dev/role" && l.GetValue() == "head" })
-			if isServer && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
-				servers++
-				if theirs, _, _ := strings.Cut(node.GetBuild(), "+"); theirs != release {
-					others++
-				}
-			}
-		}
-	})
-	return servers, others, err
 }

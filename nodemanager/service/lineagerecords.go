@@ -136,9 +136,6 @@ func (lr *lineageRecords) addTaskRecord(oid id.Object, t *template, spec []byte,
 		}
 		m := proto.CloneOf(t.frame)
 		m.Id = 0
-		if m.GetOptions().GetTimeLimitNs() > 0 {
-			proto.Merge(m.Options, &mobulav1.Options{Env: map[string]string{timeLimitGuard: ""}})
-		}
 		if templateRecord = lr.addRecord(j, templateID, &mobulav1.Will{Template: mustEncode(m)}, nil, code, depth); templateRecord == nil {
 			return nil
 		}

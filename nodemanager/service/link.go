@@ -47,17 +47,14 @@ type link struct {
 
 	draining, quiet    bool // the peer is draining; the peer has confirmed that it sends no more work to this draining node
 	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
-	locates            bool // the peer understands Location frames and stamps
-	timeOptions        bool // the peer applies time limits and retry delays
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	queries            sentQueries
 	asOwner            lifecycle.RemoteOwner // the peer as the owner of work that outlives the driver
 	roundTrip          scheduler.RoundTrip   // measured with the requests for capacity reports
 
-	id          []byte            // chosen by the node that opened the link; empty if that node cannot be fenced
+	id          []byte            // chosen by the node that opened the link
 	labels      map[string]string // the peer's labels, once it has reserved bundles over this link
-	fenceable   bool              // both nodes answer fences
 	saidGoodbye bool              // the peer has closed the link on purpose
 	peerDead    bool              // the link was closed because the peer was declared dead
 	fence       *linkFence        // set once this node has fenced the closed link
@@ -67,28 +64,21 @@ func newLink(node id.Node, j *job) *link {
 	return &link{node: node, job: j, opened: make(chan struct{}), queries: sentQueries{waiting: make(map[uint64]chan *mobulav1.Reply)}}
 }
 
-// prepareDial prepares a link that this node opens. hint is as for init.
+// prepareDial prepares a link that this node opens, and gives it the id by which it can be fenced. hint is as for init.
 func (l *link) prepareDial(address string, hint uint32) {
-	l.address = address
+	l.address, l.id = address, make([]byte, linkIDSize)
+	_, _ = rand.Read(l.id) // Read never returns an error.
 	l.init(l, hint)
 }
 
-// chooseID gives a link that this node opens the id by which it can be fenced.
-func (l *link) chooseID() {
-	l.id = make([]byte, linkIDSize)
-	_, _ = rand.Read(l.id) // Read never returns an error.
-}
-
-// onWelcome records what the peer supports, and its first credit, for a link that this node opens.
+// onWelcome records the peer's first credit, for a link that this node opens.
 func (l *link) onWelcome(w *mobulav1.Welcome) {
-	l.fenceable, l.locates, l.timeOptions = w.GetFences(), w.GetLocates(), w.GetTimeOptions()
 	l.raiseCredit(w.GetCreditBytes(), w.GetCreditCount())
 }
 
-// onHello prepares a link that the peer opens. answersFences says whether this node answers fences.
-func (l *link) onHello(h *mobulav1.Hello, answersFences bool) {
-	l.address, l.locates, l.timeOptions = h.GetAddress(), h.GetLocates(), h.GetTimeOptions()
-	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == linkIDSize && answersFences
+// onHello prepares a link that the peer opens.
+func (l *link) onHello(h *mobulav1.Hello) {
+	l.address, l.id = h.GetAddress(), h.GetLinkId()
 	l.toDriver = driverNodeOf(h).node == l.node
 	l.init(l, 0)
 	l.raiseCredit(creditWindow, creditCount)
@@ -145,11 +135,8 @@ func (j *job) noteClosed(l *link) {
 }
 
 // closedByPeer reports whether the Hello of a second link from the peer of l shows that the peer has closed l. Two links are also open if
-// both nodes have dialed at the same time, or if a Hello has arrived after its sender gave up. A peer of an earlier version names no links.
+// both nodes have dialed at the same time, or if a Hello has arrived after its sender gave up.
 func (l *link) closedByPeer(h *mobulav1.Hello) bool {
-	if len(l.id) == 0 || len(h.GetLinkId()) == 0 {
-		return !l.replacesDriverLink
-	}
 	for closed := range slices.Chunk(h.GetClosedLinkIds(), linkIDSize) {
 		if bytes.Equal(closed, l.id) {
 			return true

@@ -95,7 +95,7 @@ func (lt *locationTracker) track(o *ownership.Object) *trackedValue {
 	if l := t.upstream; l != nil {
 		// The objects that a peer has put into the value are lost with that peer. Only a reconstruction creates them again.
 		cfg.Owner = !isBorrowed(o) && !slices.ContainsFunc(v.Refs, isBorrowed)
-		cfg.Upstream, cfg.Legacy = peerOf(l), !l.locates
+		cfg.Upstream = peerOf(l)
 	}
 	t.state = location.New(cfg)
 	lt.byID[o.ID] = t
@@ -182,7 +182,7 @@ func (lt *locationTracker) apply(t *trackedValue, effects []location.Effect) {
 			t.upstream = linkOf(e.Peer)
 			lt.remote.moveHold(t.object, t.upstream, false)
 			markShared(jobOf(t.object), t.upstream.job, t.value.Refs)
-			lt.askUpstream(t, &mobulav1.Location{Op: mobulav1.Location_OP_KEEP, Value: valueForPeer(t.upstream, t.value, false)})
+			lt.askUpstream(t, &mobulav1.Location{Op: mobulav1.Location_OP_KEEP, Value: valueForPeer(t.value, false)})
 		case location.Copied:
 			lt.send(t.upstream, t, &mobulav1.Location{Op: mobulav1.Location_OP_COPIED})
 		case location.Abandoned:

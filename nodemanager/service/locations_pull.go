@@ -143,13 +143,10 @@ func failureOf(err error) location.Failure {
 // fetchFrom gives a pull its next source. Only the upstream is asked to relay, because this node has a hold there and nowhere else.
 func (lt *locationTracker) fetchFrom(t *trackedValue, p location.Peer) {
 	from := pullSource{key: transfer.Key{Kind: transfer.KindObject, ID: t.object.ID, Stamp: t.value.Stamp}}
-	switch l := linkOf(p); {
-	case l == nil:
-		from.client = lt.peers.bulkClient(p.Node, p.Address)
-	case !l.locates:
-		from.client, from.key.Stamp = l.bytes, 0
-	default:
+	if l := linkOf(p); l != nil {
 		from.client, from.key.Relay = l.bytes, l == t.upstream
+	} else {
+		from.client = lt.peers.bulkClient(p.Node, p.Address)
 	}
 	t.pull.next <- from
 }

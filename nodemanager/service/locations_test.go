@@ -452,43 +452,6 @@ func TestATaskFailsIfItsArgumentCannotBeFetched(t *testing.T) {
 	c.end()
 }
 
-// An earlier version neither sends nor understands stamps and Location frames.
-func TestValuesAreRelayedForNodesOfEarlierVersions(t *testing.T) {
-	t.Parallel()
-	for _, old := range []int{0, 1} {
-		t.Run(fmt.Sprint("member", old), func(t *testing.T) {
-			t.Parallel()
-			c := openValueCluster(t, 2, 64<<20)
-			workers := make([]*peer, 2)
-			for i, w := range c.members {
-				opening := c.d.submit(c.on(i))
-				workers[i] = w.worker()
-				workers[i].done(workers[i].executes(opening), "the link is open")
-				c.d.result(opening, 0)
-			}
-			for _, w := range []*world{c.head, c.members[old]} {
-				w.locked(func(n *Node) {
-					for _, s := range n.loop.sessions {
-						if s.link != nil && (w != c.head || s.link.node == c.members[old].n.id) {
-							s.link.locates = false
-						}
-					}
-				})
-			}
-			made := c.d.submit(c.on(0))
-			e := workers[0].executes(made)
-			workers[0].send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{workers[0].write(c.data)}})
-			c.d.result(made, 0)
-			r := &reading{call: c.d.submit(c.on(1), refs(made.object(0))), c: c, worker: workers[1]}
-			r.started().finish()
-			if c.head.sent() != valueBytes {
-				t.Errorf("the head has sent %d bytes", c.head.sent())
-			}
-			c.end()
-		})
-	}
-}
-
 func TestACachedCopyIsListedAndIsServedOnlyWithItsStamp(t *testing.T) {
 	t.Parallel()
 	c := openValueCluster(t, 2, 1<<20)

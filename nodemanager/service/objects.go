@@ -45,7 +45,6 @@ type remoteValues interface {
 	pullError(o *ownership.Object) *mobulav1.ErrorValue
 	requestFromOwner(o *ownership.Object)
 	sendResult(s *session, o *ownership.Object, sequence uint64)
-	stampFor(l *link, v *ownership.Value) uint32
 }
 
 // lostObjectFinder is told when a peer names a borrowed object, because that peer may still reach an object that this node has lost.
@@ -250,7 +249,7 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 			return nil, fmt.Errorf("value of object %v: %w", oid, err)
 		}
 		if v.Stamp == 0 {
-			v.Stamp = ot.remote.stampFor(s.link, v)
+			return nil, &wire.ProtocolError{Reason: fmt.Sprintf("the stored value of object %v has no stamp", oid)}
 		}
 		return v, nil
 	}

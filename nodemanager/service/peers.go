@@ -65,10 +65,7 @@ func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) 
 	j.addLink(l)
 	hello := pl.describeJob(j)
 	l.describeDriverNode(hello, driverNode{pl.id, pl.cfg.NetworkAddress})
-	if pl.cfg.HeartbeatInterval > 0 {
-		l.chooseID()
-		hello.LinkId, hello.ClosedLinkIds = l.id, j.spillback.closedLinks[node]
-	}
+	hello.LinkId, hello.ClosedLinkIds = l.id, j.spillback.closedLinks[node]
 	opened := pl.loop.goBackground(func() {
 		hello.ExecutableHash = j.code.digest()
 		s, err := pl.dial(l, hello)
@@ -139,7 +136,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 	h := &mobulav1.Hello{
 		ProtocolVersion: wire.ProtocolVersion, Build: pl.cfg.Build, Role: mobulav1.Role_ROLE_NODE, Pid: int32(pl.cfg.PID), Language: j.language,
 		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
-		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true, TimeOptions: true, LanguageVersion: j.workers.host.version,
+		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, LanguageVersion: j.workers.host.version,
 		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "", Priority: j.budget.priority,
 	}
 	for name, fingerprint := range j.code.functions {

@@ -162,8 +162,8 @@ func (rb *reborrower) ask(r *reborrowing, l *link, held bool) {
 	rb.loop.locked(func() { rb.end(r) })
 }
 
-// query returns the objects that the peer of a link lends. path lists the nodes on whose behalf this node asks. A peer of an earlier
-// version answers with an error, and lends nothing. The caller must not hold the lock.
+// query returns the objects that the peer of a link lends. path lists the nodes on whose behalf this node asks.
+// The caller must not hold the lock.
 func (rb *reborrower) query(ctx context.Context, l *link, objects []*ownership.Object, path []byte) map[id.Object]bool {
 	m := &mobulav1.Reborrow{Path: path}
 	for _, o := range objects {

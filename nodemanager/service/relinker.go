@@ -87,7 +87,7 @@ type driverNode struct {
 
 func (o driverNode) known() bool { return o.node != id.Node{} }
 
-// driverNodeOf returns the driver's node that a peer names in its Hello. Nodes of earlier versions name none.
+// driverNodeOf returns the driver's node that a peer names in its Hello.
 func driverNodeOf(h *mobulav1.Hello) driverNode {
 	node, err := id.FromBytes[id.Node](h.GetDriverNodeId())
 	if err != nil {

@@ -218,7 +218,6 @@ func TestJobEndsThoughItCameBackToTheNodeOfItsDriver(t *testing.T) {
 	}
 }
 
-// An earlier version does not name the driver's node.
 func TestJobEndsWithItsDriverLinkIfTheNodeOfTheDriverIsUnknown(t *testing.T) {
 	t.Parallel()
 	r := openRelay(t, func(j *job) { j.driverNode = driverNode{} })

@@ -466,21 +466,17 @@ func (ro *remoteObjects) encodeFor(l *link, o *ownership.Object) []byte {
 	if !v.Stored {
 		return ro.overflow.encoded(o)
 	}
-	return valueForPeer(l, v, ro.upstreamOf(o) == nil)
+	return valueForPeer(v, ro.upstreamOf(o) == nil)
 }
 
-// valueForPeer encodes a value for the peer of a link. For a stored value, the encoding has the size and the stamp instead of the bytes.
+// valueForPeer encodes a value for a peer. For a stored value, the encoding has the size and the stamp instead of the bytes.
 // local says whether the bytes are on this node.
-func valueForPeer(l *link, v *ownership.Value, local bool) []byte {
+func valueForPeer(v *ownership.Value, local bool) []byte {
 	if !v.Stored {
 		return v.Encoded
 	}
-	away := &mobulav1.Value{AwayBytes: v.Size}
-	if l.locates {
-		if v.Stamp == 0 {
-			v.Stamp = newStamp()
-		}
-		away.AwayStamp, away.AwayAtSender = v.Stamp, local
+	if v.Stamp == 0 {
+		v.Stamp = newStamp()
 	}
-	return appendTo(v.Encoded, away)
+	return appendTo(v.Encoded, &mobulav1.Value{AwayBytes: v.Size, AwayStamp: v.Stamp, AwayAtSender: local})
 }

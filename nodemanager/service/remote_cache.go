@@ -1,10 +1,8 @@
 package service
 
 import (
-	"hash/maphash"
 	"time"
 
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
@@ -20,22 +18,7 @@ const (
 
 // copyCache is the node's state for cached copies. The copies themselves belong to the object store.
 type copyCache struct {
-	seed  maphash.Seed
 	armed bool // a sweep is scheduled
-}
-
-// stamp returns the stamp of a value that a node of an earlier version has sent without one. A reconstructed value may differ from the
-// lost one, and it then comes from another node or has another encoding or size. The stamp is never 0.
-func (c *copyCache) stamp(from id.Node, v *ownership.Value) uint32 {
-	if c.seed == (maphash.Seed{}) {
-		c.seed = maphash.MakeSeed()
-	}
-	return uint32(maphash.Bytes(c.seed, from[:])^maphash.Bytes(c.seed, v.Encoded)^maphash.Comparable(c.seed, v.Size)) | 1
-}
-
-// stampFor returns the stamp of a value that the peer of a link has sent without one.
-func (ro *remoteObjects) stampFor(l *link, v *ownership.Value) uint32 {
-	return ro.cache.stamp(l.node, v)
 }
 
 // storedValueFreed frees the bytes of an object that nobody holds, or caches them if they were pulled for a borrowed object.

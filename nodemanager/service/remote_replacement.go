@@ -23,7 +23,7 @@ func (ro *remoteObjects) requestReplacement(o *ownership.Object, x *remoteObject
 	switch {
 	case t == nil, t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, t.latest() != t, !t.Done() && t.Stream() == nil:
 		return false
-	case v.AtSender, !x.link.locates, x.link.session == nil, x.primaryLost != nil, ro.dir.Lookup(o.ID) != o:
+	case v.AtSender, x.link.session == nil, x.primaryLost != nil, ro.dir.Lookup(o.ID) != o:
 		return false
 	case !errors.Is(err, transfer.ErrGone), x.replacements == requestAgainMax:
 		return false

@@ -262,8 +262,7 @@ func (ss *sessionServer) welcome(s *session) {
 		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
 		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
-		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, Locates: s.link != nil && s.link.locates,
-		Fences: s.link != nil && s.link.fenceable, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
+		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
 		Portable: !platform.Linux, TimeOptions: true,
 		Limits: &mobulav1.Limits{
 			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
@@ -279,7 +278,7 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	if err != nil {
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
 	}
-	l.onHello(h, ss.cfg.HeartbeatInterval > 0)
+	l.onHello(h)
 	from := driverNodeOf(h)
 	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, h, from.node == ss.id) {
 		if executable != nil {

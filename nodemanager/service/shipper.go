@@ -46,10 +46,7 @@ func newShippedCode() shippedCode {
 	}
 }
 
-// errNoOffers means that the driver's node is too old to know the query OfferCode.
-var errNoOffers = errors.New("the driver's node has an older version, which cannot send it")
-
-// onQuery answers a peer's OfferCode later. The text of the reply is the hash, and is empty if the driver's node is too old.
+// onQuery answers a peer's OfferCode later. The text of the reply is the hash.
 func (cs *codeShipper) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) {
 	if s.link == nil {
 		r.Error = badRequest("only nodes can ask for code")
@@ -57,7 +54,7 @@ func (cs *codeShipper) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply)
 		return
 	}
 	cs.queries.answerLater(s, q, r, func(context.Context) (err error) { // A large directory may take longer than other queries.
-		if r.Text, err = cs.hashOf(s.job, q.GetOfferCode()); err != nil && !errors.Is(err, errNoOffers) {
+		if r.Text, err = cs.hashOf(s.job, q.GetOfferCode()); err != nil {
 			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, Message: err.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}
 		}
 		return nil
@@ -83,10 +80,8 @@ func (cs *codeShipper) hashOf(j *job, q *mobulav1.OfferCode) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case r.GetError().GetKind() == mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV:
+	case r.GetError() != nil:
 		return "", errors.New(r.GetError().GetMessage())
-	case r.GetText() == "":
-		return "", errNoOffers
 	}
 	return r.GetText(), nil
 }

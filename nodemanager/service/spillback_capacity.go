@@ -83,11 +83,6 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 		p = l.trackCapacity(t, assumed)
 		sb.templateNumber(l, t)
 	}
-	if !p.declined {
-		if e := t.ignoredBy(l); e != nil {
-			sb.onRefused(l, t, e)
-		}
-	}
 	switch free := int(p.total) - int(p.taken); {
 	case p.declined || l.draining:
 		return 0
@@ -107,7 +102,7 @@ func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 	free := sb.capacityAt(l, t)
 	if t.createsActorsInGroup() && t.group != nil && t.group.partial && !t.routing.usesOwnBundles {
 		sb.requestReport(l, t)
-		return scheduler.Room{} // An older owner could forward the actor back to this node.
+		return scheduler.Room{} // Until it has reported, the group's owner could forward the actor back to this node.
 	}
 	p := l.capacity[t]
 	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}

@@ -17,7 +17,7 @@ func (sb *spillback) declineQueued(c *scheduler.Class) {
 		case s.State() != scheduler.Queued:
 		case t.returnable():
 			sb.decline(t, "actors or placement groups hold the resources that it needs")
-		case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 && t.from.link != nil && t.from.link.timeOptions:
+		case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 && t.from.link != nil:
 			t.markReturned() // The resources were taken during the pause before its retry.
 			sb.declineWith(t, &mobulav1.ErrorValue{
 				Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot retry the task", Attempt: t.Attempt(),

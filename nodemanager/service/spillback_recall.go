@@ -16,7 +16,7 @@ import (
 //  3. The peer declines the tasks that are still queued and have never started. The owner queues them again, without using a retry.
 //
 // Only the peer decides which tasks return, and the owner treats a task as forwarded until it is declined. So a recall cannot make a task
-// run twice, whatever crosses it on the link. A node of an earlier version reports nothing as overdue, and ignores such reports.
+// run twice, whatever crosses it on the link.
 
 const (
 	// recallMax is how many tasks one recall returns. It bounds the time for which a recall holds the node's lock.

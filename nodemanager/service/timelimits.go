@@ -48,17 +48,6 @@ func (tl *timeLimiter) expire(t *task, limit time.Duration) {
 	tl.loop.applyLifecycleEffects()
 }
 
-// timeLimitGuard is a malformed environment variable in the lineage record of a template with a time limit. Any node may replay the record.
-// A node that applies time limits removes the variable. An older node refuses the template, and its error quotes this text.
+// timeLimitGuard is a malformed environment variable that version 0.2.0 has added to the lineage record of a template with a time limit. A
+// replay removes it.
 const timeLimitGuard = "time_limit=needs a newer node"
-
-// ignoredBy returns an error if the peer of a link would ignore the template's time limit or retry delay, and otherwise nil.
-func (t *template) ignoredBy(l *link) *mobulav1.ErrorValue {
-	if l.timeOptions || t.options.GetTimeLimitNs() == 0 && t.options.GetRetryDelayNs() == 0 {
-		return nil
-	}
-	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		Message: l.name() + " has an earlier version, which has no time limits and retry delays", Hint: "upgrade that node",
-	}
-}

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -62,33 +61,6 @@ func TestAForwardedTaskIsRetriedAfterItsTimeLimit(t *testing.T) {
 	}
 	if e := d.failure(c, overran); e.GetAttempt() != 3 {
 		t.Errorf("the error is %v", e)
-	}
-}
-
-func TestAnOlderPeerGetsNoTimeLimitsOrRetryDelays(t *testing.T) {
-	t.Parallel()
-	here, there := openBoth(t)
-	d := here.driver()
-	a := d.submit(d.template(anActor, only("far")))
-	wk := there.worker()
-	wk.done(wk.executes(a), "")
-	d.result(a, 0)
-	here.locked(func(n *Node) {
-		l, _ := onlyLink(n)
-		l.timeOptions = false
-	})
-	refused := func(c call) {
-		t.Helper()
-		e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
-		if !strings.Contains(e.GetMessage(), "earlier version") || e.GetExecution() != notExecuted {
-			t.Errorf("the error is %v", e)
-		}
-	}
-	refused(d.submit(d.template(aMethod, retryDelay(1)), on(a)))
-	refused(d.submit(d.template(aFunction, only("far"), timeLimit(time.Hour))))
-	refused(d.submit(d.template(aFunction, only("far"), retryDelay(1))))
-	if invalidEnv(map[string]string{timeLimitGuard: ""}) == "" {
-		t.Error("an older node would replay a lineage record without its time limit")
 	}
 }
 

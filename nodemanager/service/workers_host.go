@@ -26,7 +26,7 @@ const (
 // jobHost has what a job's workers use on this node if it lacks the driver's interpreter or directory. The pool decides that when it starts a
 // process, because the decision needs the disk.
 type jobHost struct {
-	version           string // of the driver's language; empty if an older node has described the job
+	version           string // of the driver's language; empty in the stored spec of an earlier version
 	away              bool   // the job comes from another node, or from the spec of a durable actor
 	python, anyPython *interpreter.Choice
 	scratch           *workdir.Scratch

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -78,11 +77,10 @@ func (n *Node) addPeerEvents(ctx context.Context, r *mobulav1.ListEventsRequest,
 	var mu sync.Mutex
 	resp.Coverage = n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
 		share, err := p.ListEvents(ctx, q)
-		events := slices.DeleteFunc(share.GetEvents(), func(e *mobulav1.EventInfo) bool { return !eventPasses(r, e) }) // Older nodes ignore the filters.
 		mu.Lock()
 		defer mu.Unlock()
-		resp.Total += share.GetTotal() - uint64(len(share.GetEvents())-len(events))
-		resp.Events = firstRows(limit, append(resp.Events, events...), func(a, b *mobulav1.EventInfo) int {
+		resp.Total += share.GetTotal()
+		resp.Events = firstRows(limit, append(resp.Events, share.GetEvents()...), func(a, b *mobulav1.EventInfo) int {
 			return cmp.Or(cmp.Compare(b.GetUnixNs(), a.GetUnixNs()), bytes.Compare(a.GetId(), b.GetId()))
 		})
 		return err

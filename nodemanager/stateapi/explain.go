@@ -121,7 +121,7 @@ func (ps *Peers) askReferrals(ctx context.Context, referrals []Referral, hops ui
 	return answers
 }
 
-// stepsOf returns the steps of a peer's answer. If the peer is too old to send steps, they are derived from its text.
+// stepsOf returns the steps of a peer's answer. If the peer gave no details, they are derived from the text that says why.
 func stepsOf(answer *mobulav1.ExplainResponse, peer id.Node) []*mobulav1.ExplanationStep {
 	steps := answer.GetSteps()
 	if len(steps) == 0 {

@@ -108,9 +108,7 @@ func (p *peer) groups(ctx context.Context, group []byte) (owned []OwnedGroup, er
 			return nil, err
 		}
 		for _, row := range resp.GetGroups() {
-			if matches(group, row.GetInfo().GetPlacementGroupId()) { // An older node ignores the filter.
-				owned = append(owned, OwnedGroup{row, p.id})
-			}
+			owned = append(owned, OwnedGroup{row, p.id})
 		}
 		if q.PageToken = resp.GetNextPageToken(); len(q.GetPageToken()) == 0 {
 			return owned, nil

@@ -82,9 +82,6 @@ func collect[A any](
 			ctx, cancel := context.WithTimeout(ctx, to.takes+p.timeout)
 			defer cancel()
 			answer, err := ask(ctx, p)
-			if status.Code(err) == codes.Unimplemented {
-				err = status.Error(codes.Unimplemented, "it runs an older version of Mobula, which lacks this call")
-			}
 			return add(p.id, answer, err)
 		})
 	}

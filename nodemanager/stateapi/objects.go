@@ -61,7 +61,7 @@ func (s *Server) clusterObjects(ctx context.Context, n *Node, r *mobulav1.ListOb
 }
 
 // listCopies returns the row of one object, with the nodes that have a copy. Each node answers from its own store, because an owner does
-// not learn when a copy is freed. A node of an earlier version ignores the field copies, and answers with the same row.
+// not learn when a copy is freed.
 func listCopies(ctx context.Context, n *Node, r *mobulav1.ListObjectsRequest) (*mobulav1.ListObjectsResponse, error) {
 	oid, err := id.ObjectFromBytes(r.GetObjectId())
 	if err != nil {

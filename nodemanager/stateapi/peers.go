@@ -240,8 +240,6 @@ func (p *peer) describe(err error) string {
 	switch {
 	case s.Code() == codes.DeadlineExceeded:
 		return "it did not answer within " + p.timeout.String()
-	case s.Code() == codes.Unimplemented:
-		return "it runs an older version of Mobula, which cannot answer this request"
 	case s.Code() == codes.Unavailable && dialErr != nil && *dialErr != nil:
 		return (*dialErr).Error()
 	default:

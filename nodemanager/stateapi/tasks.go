@@ -8,9 +8,6 @@ import (
 	"strings"
 	"sync"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -88,37 +85,20 @@ func (t *Task) passes(r *mobulav1.ListTasksRequest) bool {
 		(r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED || r.GetState() == t.State) && strings.Contains(t.Function, r.GetFunction())
 }
 
-// listPeerTasks asks a peer for its tasks. It fails if the peer has ignored a part of the request, because the peer is too old.
-func listPeerTasks(c mobulav1.NodeServiceClient, ctx context.Context, r *mobulav1.ListTasksRequest, _ ...grpc.CallOption) (*mobulav1.ListTasksResponse, error) { //nolint:revive // gather takes method expressions
-	resp, err := c.ListTasks(ctx, r)
-	newFields := r.GetNewestFirst() || r.GetSubmittedAfterUnixNs() != 0 || len(r.GetActorId())+len(r.GetParentTaskId())+len(r.GetNodeId())+len(r.GetWorkerId()) > 0
-	if err == nil && newFields && !resp.GetKnowsAllFilters() {
-		return nil, status.Error(codes.Unimplemented, "the node does not know a filter")
-	}
-	return resp, err
-}
-
-// clusterTasks merges the tasks of all nodes. If a node is too old for byExecutor, it asks the owners instead.
+// clusterTasks merges the tasks of all nodes.
 func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTasksRequest, byExecutor bool) (*mobulav1.ListTasksResponse, error) {
 	q := proto.CloneOf(r)
 	q.Scope, q.TaskIds, q.ByExecutor = scopeShare, nil, byExecutor
-	ignored := false // guarded by the merger's lock
 	m := &merger[*mobulav1.ListTasksResponse, *mobulav1.TaskInfo]{
-		rows: func(share *mobulav1.ListTasksResponse) []*mobulav1.TaskInfo {
-			ignored = ignored || byExecutor && !share.GetByExecutor()
-			return share.GetTasks()
-		},
+		rows: (*mobulav1.ListTasksResponse).GetTasks,
 		key: func(t *mobulav1.TaskInfo) (int64, []byte) {
 			tie := tieBreaker(t.GetTaskId(), r.GetNewestFirst())
 			return timeKey(t.GetSubmittedUnixNs(), r.GetNewestFirst()), tie[:]
 		},
 	}
-	coverage, err := gather(ctx, n.Peers, m, q, s.ListTasks, listPeerTasks)
+	coverage, err := gather(ctx, n.Peers, m, q, s.ListTasks, mobulav1.NodeServiceClient.ListTasks)
 	if err != nil {
 		return nil, err
-	}
-	if ignored {
-		return s.clusterTasks(ctx, n, r, false)
 	}
 	rows, next := m.page()
 	if byExecutor {
@@ -221,7 +201,7 @@ func (s *Server) SummarizeTasks(ctx context.Context, r *mobulav1.SummarizeTasksR
 	return n.summarizeTasks(ctx, r.GetScope(), r.GetByExecutor() || r.GetScope() == scopeCluster)
 }
 
-// summarizeTasks counts the tasks of a scope. If a node is too old for byExecutor, it asks the owners instead.
+// summarizeTasks counts the tasks of a scope.
 func (n *Node) summarizeTasks(ctx context.Context, scope mobulav1.Scope, byExecutor bool) (*mobulav1.SummarizeTasksResponse, error) {
 	counts := make(map[summaryKey]uint64)
 	err := n.Source.Tasks(ctx, func(t Task) {
@@ -233,22 +213,17 @@ func (n *Node) summarizeTasks(ctx context.Context, scope mobulav1.Scope, byExecu
 		return nil, err
 	}
 	resp := &mobulav1.SummarizeTasksResponse{ByExecutor: byExecutor}
-	ignored := false
 	if scope == scopeCluster {
 		var mu sync.Mutex
 		resp.Coverage = n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
 			share, err := p.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{Scope: scopeShare, ByExecutor: byExecutor})
 			mu.Lock()
 			defer mu.Unlock()
-			ignored = ignored || err == nil && byExecutor && !share.GetByExecutor()
 			for _, row := range share.GetRows() {
 				counts[summaryKey{row.GetFunction(), row.GetKind(), row.GetState()}] += row.GetCount()
 			}
 			return err
 		})
-	}
-	if ignored {
-		return n.summarizeTasks(ctx, scope, false)
 	}
 	for k, count := range counts {
 		resp.Total += count

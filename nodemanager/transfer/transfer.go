@@ -28,8 +28,8 @@
 //
 // The server closes the connection after a malformed request, and when a source fails in the middle of a range.
 //
-// Nodes of earlier versions know only ops 1 and 2. With ops 3 and 4, the server may itself still be receiving the object. If the range does
-// not arrive there soon, the server answers "not yet", and the client asks again. A wait for a live node therefore never looks like a stall.
+// With ops 3 and 4, the server may itself still be receiving the object. If the range does not arrive there soon, the server answers
+// "not yet", and the client asks again. A wait for a live node therefore never looks like a stall.
 package transfer
 
 import (
@@ -98,7 +98,7 @@ type Key struct {
 	Kind Kind
 	ID   [20]byte
 	// Stamp identifies the bytes of an object, which may have had other values under the same id. If it is 0, the remote node sends the
-	// value that it has. It must be 0 for a node of an earlier version.
+	// value that it has.
 	Stamp uint32
 	// Relay asks the remote node to pull a stamped object that it does not have. Without a stamp, it always does that.
 	Relay bool
