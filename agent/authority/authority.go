@@ -2,7 +2,7 @@
 // It does no I/O, and callers pass in the time.
 //
 // A certificate names its node in a URI, and in a DNS name that a client verifies when it dials the node. Only servers also have the name
-// Control, so a member cannot impersonate the control plane.
+// Control, so a member cannot impersonate the control plane. A second URI has the version of the node's protocol between nodes.
 package authority
 
 import (
@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -140,8 +141,9 @@ func Request(key crypto.Signer) ([]byte, error) {
 	return x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 }
 
-// Issue creates a node's certificate for the key in a signing request. control says that the node is a server.
-func (a *Authority) Issue(request []byte, node id.Node, control bool, now time.Time, lifetime time.Duration) ([]byte, error) {
+// Issue creates a node's certificate for the key in a signing request. control says that the node is a server, and protocol is the
+// version of its protocol between nodes.
+func (a *Authority) Issue(request []byte, node id.Node, control bool, protocol int, now time.Time, lifetime time.Duration) ([]byte, error) {
 	if len(request) > requestMax {
 		return nil, fmt.Errorf("the signing request has %d bytes, but the limit is %d", len(request), requestMax)
 	}
@@ -156,7 +158,10 @@ func (a *Authority) Issue(request []byte, node id.Node, control bool, now time.T
 		SerialNumber: serial(), Subject: pkix.Name{CommonName: "Mobula node " + node.String()},
 		NotBefore: now.Add(min(0, lifetime) - skew), NotAfter: now.Add(lifetime),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs: []*url.URL{{Scheme: nodeScheme, Host: "node", Path: "/" + node.String()}}, DNSNames: []string{NameOf(node)},
+		DNSNames: []string{NameOf(node)},
+		URIs: []*url.URL{
+			{Scheme: nodeScheme, Host: "node", Path: "/" + node.String()}, {Scheme: nodeScheme, Host: "protocol", Path: "/" + strconv.Itoa(protocol)},
+		},
 	}
 	if control {
 		template.DNSNames = append(template.DNSNames, Control)
@@ -175,6 +180,17 @@ func NodeOf(c *x509.Certificate) (id.Node, error) {
 		}
 	}
 	return id.Node{}, errors.New("the certificate names no node")
+}
+
+// ProtocolOf returns the version of the protocol between nodes that a certificate names. The certificates of version 1 name none.
+func ProtocolOf(c *x509.Certificate) int {
+	for _, u := range c.URIs {
+		if u.Scheme == nodeScheme && u.Host == "protocol" {
+			version, _ := strconv.Atoi(strings.TrimPrefix(u.Path, "/")) // A malformed version is 0, which no node has.
+			return version
+		}
+	}
+	return 1
 }
 
 // Fingerprint identifies a root certificate.

@@ -32,7 +32,7 @@ func issue(t *testing.T, a *Authority, node id.Node, control bool, lifetime time
 	if err != nil {
 		t.Fatal(err)
 	}
-	der, err := a.Issue(request, node, control, now, lifetime)
+	der, err := a.Issue(request, node, control, 2, now, lifetime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestRequestsThatAreNoneAreRefused(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t)
 	for _, request := range [][]byte{nil, []byte("garbage"), make([]byte, requestMax+1)} {
-		if _, err := a.Issue(request, id.Node{1}, false, now, time.Hour); err == nil {
+		if _, err := a.Issue(request, id.Node{1}, false, 2, now, time.Hour); err == nil {
 			t.Errorf("%d bytes are signed", len(request))
 		}
 	}

@@ -17,8 +17,8 @@ import (
 func (s *server) Join(ctx context.Context, r *mobulav1.JoinRequest) (*mobulav1.JoinResponse, error) {
 	c := s.cluster
 	if r.GetProtocol() != protocolVersion {
-		return nil, status.Errorf(codes.FailedPrecondition, "the head uses version %d of the protocol between nodes (mobula %s), and this node version %d (mobula %s): run the same mobula on both",
-			protocolVersion, c.cfg.Build, r.GetProtocol(), r.GetBuild())
+		return nil, status.Errorf(codes.FailedPrecondition, "the head uses version %d of the protocol between nodes (mobula %s), and this node version %d (mobula %s): %s",
+			protocolVersion, c.cfg.Build, r.GetProtocol(), r.GetBuild(), upgradeSteps)
 	}
 	if err := c.awaitServed(ctx); err != nil {
 		return nil, err

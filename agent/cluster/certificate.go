@@ -30,7 +30,7 @@ func newRequest() (key crypto.Signer, request []byte, err error) {
 
 // issue creates a certificate. A server's certificate is only ever issued by that server itself.
 func (c *cluster) issue(a *authority.Authority, request []byte, node id.Node, server bool) ([]byte, error) {
-	return a.Issue(request, node, server, time.Now(), cmp.Or(c.cfg.CertificateLifetime, certificateLifetime))
+	return a.Issue(request, node, server, protocolVersion, time.Now(), cmp.Or(c.cfg.CertificateLifetime, certificateLifetime))
 }
 
 // keepCertified renews the node's certificate before it expires, until ctx is done.

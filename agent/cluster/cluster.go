@@ -58,7 +58,7 @@ type cluster struct {
 	ref         *mobulav1.NodeRef
 	log         *slog.Logger
 	lease       time.Duration // fixed for the epoch
-	exitToken   string        // empty if a server of an earlier version has admitted the node
+	exitToken   string        // lets the guard process report that this epoch has exited
 	identity    *transport.Identity
 	server      *server  // nil on a member
 	firstServer string   // the server that the node contacts first
@@ -241,6 +241,8 @@ func (c *cluster) accept() {
 // manager needs it.
 func (c *cluster) handle(nc *transport.Conn) {
 	switch {
+	case nc.OtherVersion != nil:
+		c.refuseOtherVersion(nc)
 	case nc.Protocol == transport.ProtocolServers:
 		c.server.control.ServePeer(nc)
 	case nc.Protocol == transport.ProtocolGRPC:

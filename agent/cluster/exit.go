@@ -60,9 +60,6 @@ func readExitToken(a *authority.Authority, r io.Reader) (*mobulav1.NodeRef, erro
 
 // updateExitNotice tells the guard where to send the node's exit token.
 func (c *cluster) updateExitNotice() {
-	if c.exitToken == "" {
-		return
-	}
 	servers := slices.Concat(c.control.Voters(), []string{c.firstServer})
 	slices.Sort(servers)
 	c.node.Membership().SetExitNotice(c.exitToken, slices.DeleteFunc(slices.Compact(servers), func(address string) bool { return address == c.address }))

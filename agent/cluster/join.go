@@ -25,7 +25,8 @@ import (
 )
 
 // protocolVersion is the version of the protocol between nodes. Builds of mobula with the same protocol version can share a cluster.
-const protocolVersion = 1
+// Version 0.2.0 and all earlier releases have protocol version 1.
+const protocolVersion = 2
 
 // given returns the addresses at which the node was told to join.
 func (c *cluster) given() (all []string) {
@@ -157,9 +158,7 @@ func (c *cluster) enlist(ctx context.Context, token authority.Token, control str
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	answer, err := clusterv1.NewAccessServiceClient(conn).Enlist(ctx, &clusterv1.EnlistRequest{Secret: token.Secret[:]})
-	if status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("the head at %s runs a version of mobula that supports only one server: upgrade it first", c.firstServer)
-	} else if err != nil {
+	if err != nil {
 		return fmt.Errorf("become a server of the cluster at %s: %s", c.firstServer, status.Convert(err).Message())
 	}
 	if exists(control) {
@@ -202,7 +201,7 @@ func askToJoin(ctx context.Context, address string, with credential, r *mobulav1
 	defer cancel()
 	answer, err = mobulav1.NewClusterServiceClient(client).Join(ctx, r)
 	if err != nil {
-		err = &agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}
+		err = &agent.APIError{Code: status.Code(err), Message: withUpgradeSteps(status.Convert(err).Message())}
 	}
 	return answer, nc.LocalAddr(), errors.Join(err, client.Close())
 }

@@ -34,8 +34,7 @@ func configuredLease(cfg *agent.Config) (time.Duration, error) {
 	return d, nil
 }
 
-// learnLease asks the server that has admitted the node for the cluster's lease and for the node's exit token. A server of an earlier version
-// has neither.
+// learnLease asks the server that has admitted the node for the cluster's lease and for the node's exit token.
 func (c *cluster) learnLease(ctx context.Context) error {
 	conn, err := c.connect(c.firstServer)
 	if err != nil {
@@ -44,8 +43,8 @@ func (c *cluster) learnLease(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	answer, err := clusterv1.NewAccessServiceClient(conn).Probe(ctx, &clusterv1.ProbeRequest{Epoch: c.ref.GetEpoch()})
-	if failure := (&agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}); err != nil && !failure.NotServed() {
-		return errors.Join(failure, conn.Close())
+	if err != nil {
+		return errors.Join(&agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}, conn.Close())
 	}
 	c.lease, c.exitToken = time.Duration(answer.GetLeaseNs()), answer.GetExitToken()
 	return conn.Close()

@@ -79,8 +79,8 @@ func listenAndCheck(ctx context.Context, c *cluster) (err error) {
 	return nil
 }
 
-// askToDialBack returns an error if the server says that it cannot reach this node. A server that cannot check, such as an older one, does
-// not prevent a join.
+// askToDialBack returns an error if the server says that it cannot reach this node. A server that cannot check does not
+// prevent a join.
 func askToDialBack(ctx context.Context, c *cluster, access clusterv1.AccessServiceClient) error {
 	ctx, cancel := context.WithTimeout(ctx, dialBackTimeout)
 	defer cancel()

@@ -38,7 +38,7 @@ type rpcServer struct {
 }
 
 func (c *cluster) serveRPC(register func(grpc.ServiceRegistrar)) *rpcServer {
-	options := append(authz.Guard(caller),
+	options := append(authz.Guard(c.caller),
 		grpc.Creds(transport.Credentials{}), grpc.MaxConcurrentStreams(callsMax), grpc.MaxHeaderListSize(headerMax), grpc.ChainUnaryInterceptor(checkHeartbeatSender))
 	if c.cfg.Faults != nil {
 		options = append(options, c.cfg.Faults.ServerOptions()...)
@@ -62,8 +62,11 @@ func (s *rpcServer) close() {
 	s.running.Wait()
 }
 
-// caller returns the role of a caller on the cluster port.
-func caller(ctx context.Context) (authz.Role, error) {
+// caller returns the role of a caller on the cluster port, or an error if the caller has another protocol version.
+func (c *cluster) caller(ctx context.Context) (authz.Role, error) {
+	if e := transport.CallerVersion(ctx); e != nil {
+		return authz.Anonymous, status.Error(codes.FailedPrecondition, c.describeVersions(e))
+	}
 	if node, ok := transport.Caller(ctx); ok && node != (id.Node{}) {
 		return authz.Node, nil
 	}

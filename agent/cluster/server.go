@@ -58,6 +58,9 @@ func (c *cluster) openServer(ctx context.Context, cfg replica.Config) (err error
 	if err := c.refuseCopy(ctx, cfg.Dir); err != nil {
 		return err
 	}
+	if err := c.checkServerVersions(ctx); err != nil {
+		return err
+	}
 	if c.listener == nil { // An initial server listens while it waits for the others.
 		if err := listenAsServer(ctx, c); err != nil {
 			return err

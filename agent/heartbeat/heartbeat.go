@@ -198,11 +198,7 @@ func (s *Sender) send(ctx context.Context, p *heartbeater) error {
 	p.behind = err != nil
 	switch result := status.Convert(err); result.Code() {
 	case codes.OK:
-		granted := grantedLease(s.Lease, time.Duration(answer.GetLeaseNs()))
-		if granted < s.Lease && (granted != p.lease || !p.known) {
-			s.Log.Info("the lease is shortened while a server is joining or has an earlier version", "lease", granted)
-		}
-		p.reported, p.known, p.lease = p.now, true, granted
+		p.reported, p.known, p.lease = p.now, true, grantedLease(s.Lease, time.Duration(answer.GetLeaseNs()))
 		s.Learn(answer.GetServers())
 	case codes.NotFound: // At first, the node's registration may still be in progress.
 		if p.known {

@@ -142,6 +142,7 @@ func explain(address string, err error) error {
 	_, name := errors.AsType[x509.HostnameError](err)
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	lookup, isLookup := errors.AsType[*net.DNSError](err)
+	version, isVersion := errors.AsType[*VersionError](err)
 	alert := ""
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		alert = op.Err.Error()
@@ -160,6 +161,8 @@ func explain(address string, err error) error {
 		return say("the program at %s does not speak TLS, so it is not a Mobula node", address)
 	case IsOtherCluster(err):
 		return say("the node at %s belongs to another cluster", address)
+	case isVersion:
+		return say("the node at %s runs another version of mobula: %v", address, version)
 	case isInvalid && invalid.Reason == x509.Expired:
 		return say("the certificate of the node at %s is not valid now: it has expired, or the clocks of the two machines differ (%s)", address, invalid.Detail)
 	case name:

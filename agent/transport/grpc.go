@@ -73,8 +73,9 @@ type Credentials struct{}
 // info identifies the peer to gRPC and to handlers.
 type info struct {
 	credentials.CommonAuthInfo
-	node      id.Node
-	hasSecret bool
+	node         id.Node
+	hasSecret    bool
+	otherVersion *VersionError
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -99,7 +100,7 @@ func (Credentials) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo,
 		return nil, nil, errForeignConn
 	}
 	i := infoOf(c.Node)
-	i.hasSecret = c.hasSecret
+	i.hasSecret, i.otherVersion = c.hasSecret, c.OtherVersion
 	return nc, i, nil
 }
 

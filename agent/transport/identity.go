@@ -72,12 +72,18 @@ func (i *Identity) Due(now time.Time) bool {
 // Expires returns when the certificate expires.
 func (i *Identity) Expires() time.Time { return i.current.Load().tls.Leaf.NotAfter }
 
-// client returns the TLS configuration for dialing a node whose certificate has the given name.
+// client returns the TLS configuration for dialing a node whose certificate has the given name, and this node's protocol version.
 func (i *Identity) client(name, protocol string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: i.roots, ServerName: name, NextProtos: []string{protocol},
 		DynamicRecordSizingDisabled: true, // The receiver reads whole messages, so small records gain nothing.
 		GetClientCertificate:        func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &i.current.Load().tls, nil },
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if e := i.versionError(s.PeerCertificates[0]); e != nil { //nolint:revive // a nil *VersionError would be an error that is not nil
+				return e
+			}
+			return nil
+		},
 	}
 }
 

@@ -52,6 +52,8 @@ type Conn struct {
 	Node id.Node
 	// Protocol is the negotiated protocol.
 	Protocol string
+	// OtherVersion is set if the peer's certificate has another protocol version. The handler must then refuse the peer.
+	OtherVersion *VersionError
 
 	beneath   net.Conn // the connection below TLS
 	hasSecret bool     // set by AcceptSecret
@@ -72,7 +74,7 @@ func (c *Conn) Close() error {
 type Port struct {
 	listener net.Listener
 	config   *tls.Config
-	user     int // Only this user may connect over a Unix socket.
+	identity *Identity
 	log      *slog.Logger
 	handle   func(*Conn)
 	slots    chan struct{}
@@ -87,7 +89,7 @@ type Port struct {
 // Serve accepts connections for the given protocols. It calls handle for each on a new goroutine, and then closes the connection.
 func Serve(l net.Listener, i *Identity, protocols []string, handle func(*Conn), log *slog.Logger) *Port {
 	p := &Port{
-		listener: l, config: i.server(protocols), user: i.user, log: log, handle: handle, slots: make(chan struct{}, handshakesMax),
+		listener: l, config: i.server(protocols), identity: i, log: log, handle: handle, slots: make(chan struct{}, handshakesMax),
 		open: make(map[net.Conn]struct{}), nodes: make(map[id.Node]int),
 	}
 	p.serving.Go(p.accept)
@@ -181,7 +183,7 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 	defer cancel()
 	_, near := nc.(*net.UnixConn)
 	if near {
-		if err := peercred.Check(nc, p.user); err != nil {
+		if err := peercred.Check(nc, p.identity.user); err != nil {
 			return nil, err
 		}
 	} else {
@@ -206,6 +208,7 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 		if c.Protocol == ProtocolServers && state.PeerCertificates[0].VerifyHostname(authority.Control) != nil {
 			return nil, errors.New("the peer is not a server of the control plane")
 		}
+		c.OtherVersion = p.identity.versionError(state.PeerCertificates[0])
 		var err error
 		if c.Node, err = authority.NodeOf(state.PeerCertificates[0]); err == nil && near {
 			c.Conn = nc

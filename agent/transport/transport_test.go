@@ -44,7 +44,7 @@ func (c cluster) identity(node id.Node, control bool, lifetime time.Duration) *I
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	der, err := c.Issue(request, node, control, time.Now(), lifetime)
+	der, err := c.Issue(request, node, control, 2, time.Now(), lifetime)
 	if err != nil {
 		c.t.Fatal(err)
 	}

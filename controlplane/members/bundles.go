@@ -1,7 +1,6 @@
 package members
 
 import (
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -39,7 +38,6 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 		places = m.cluster.PlaceInTurn(g, now)
 	}
 	resp := &mobulav1.PlaceBundlesResponse{Never: places.Never, Reason: places.Reason, Waits: places.Waits}
-	resp.LabelsApplied = slices.ContainsFunc(g.Bundles, func(b *mobulav1.BundleDemand) bool { return len(b.GetLabels()) > 0 })
 	for _, who := range places.Nodes {
 		record := m.members[who].record
 		resp.Rooms = append(resp.Rooms, &mobulav1.Room{Ref: record.GetRef(), Address: record.GetAddress(), Hostname: record.GetHostname(), Tasks: 1})

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/lease"
 )
 
@@ -25,15 +24,4 @@ func (m *Members) timeoutOf(record *mobulav1.NodeRecord) time.Duration {
 		return d + lease.Margin
 	}
 	return m.lease
-}
-
-// MayIgnoreLeases reports whether a server might declare a node dead before the node's recorded lease has expired. A server of an earlier
-// version does that when it leads. Such a server's own node has no lease in its record.
-func (m *Members) MayIgnoreLeases(server *mobulav1.ServerRecord) bool {
-	who, err := id.Parse[id.Node](server.GetName())
-	if err != nil {
-		return true
-	}
-	found, err := m.shard.Stale().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]})
-	return err != nil || recordedLease(found.GetNode()) == 0
 }

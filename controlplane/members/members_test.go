@@ -11,7 +11,6 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 )
@@ -240,11 +239,6 @@ func TestEveryLeaderWaitsForTheLeaseInTheRecord(t *testing.T) {
 	for at := time.Duration(0); at < 2*time.Minute; at += time.Second {
 		if lost := len(r.check(start.Add(at))); (lost > 0) != (at > testLease) || (lost > 1) != (at > time.Minute+lease.Margin) {
 			t.Fatalf("after %v, %d nodes are lost", at, lost)
-		}
-	}
-	for n, want := range map[int]bool{1: true, 2: false, 3: true} {
-		if got := r.MayIgnoreLeases(&mobulav1.ServerRecord{Name: id.Node(ref(n, 1).GetNodeId()).String()}); got != want {
-			t.Errorf("the server of node %d may ignore leases: %v", n, got)
 		}
 	}
 }

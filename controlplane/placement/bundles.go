@@ -20,7 +20,7 @@ type Group struct {
 	// Taken lists the nodes that have other bundles of the group. A node may appear once, or once for each of its
 	// bundles.
 	Taken []id.Node
-	// ID and Job identify the group and its job, and Priority is that of the job. An older node sends none of them.
+	// ID and Job identify the group and its job, and Priority is that of the job.
 	ID, Job  string
 	Priority int32
 	// MayWait allows nodes on which the bundles fit only after running tasks of other jobs have finished.

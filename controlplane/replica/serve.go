@@ -70,9 +70,6 @@ func (s *Server) heartbeat(ctx context.Context, r *mobulav1.BeatRequest) (*mobul
 		if server.GetStatus() == voting {
 			answer.Servers = append(answer.Servers, server.GetAddress())
 		}
-		if server.GetId() != s.mesh.Self() && s.members.MayIgnoreLeases(server) { // It may be the next leader.
-			answer.LeaseNs = min(answer.GetLeaseNs(), s.cfg.Lease.Nanoseconds())
-		}
 	}
 	return answer, nil
 }

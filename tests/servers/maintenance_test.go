@@ -2,9 +2,7 @@ package servers
 
 import (
 	"bytes"
-	"flag"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -103,7 +101,7 @@ func (n *node) versions() (all []string) {
 	return slices.Compact(all)
 }
 
-func TestClusterIsUpgradedNodeByNode(t *testing.T) {
+func TestBuildsWithTheSameProtocolAreReplacedNodeByNode(t *testing.T) {
 	t.Parallel()
 	long.Test(t, "builds another version")
 	next := filepath.Join(t.TempDir(), "mobula")
@@ -132,53 +130,4 @@ func TestClusterIsUpgradedNodeByNode(t *testing.T) {
 	if got := driverNode.versions(); !slices.Equal(got, []string{"v0.0.1-next"}) {
 		t.Errorf("versions: %v", got)
 	}
-}
-
-// oneServerOnly is a commit from before there could be several servers.
-const oneServerOnly = "65408ec"
-
-var older = flag.String("older", "", "a mobula binary of such a version, in place of building one")
-
-func olderBinary(t *testing.T) string {
-	t.Helper()
-	if *older != "" {
-		return *older
-	}
-	source := t.TempDir()
-	if out, err := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, oneServerOnly, source).CombinedOutput(); err != nil {
-		t.Skipf("this checkout lacks the history: %v: %s", err, out)
-	}
-	path := filepath.Join(source, "mobula")
-	check(t, fixture.Build(source, path, "v0.0.0-old"))
-	return path
-}
-
-func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
-	t.Parallel()
-	long.Test(t, "builds another version")
-	first := newNode(t, "up")
-	first.Binary = olderBinary(t)
-	old := first.start().joiner("--cpus=1", "--resource=old=1")
-	old.Binary = first.Binary
-	p := startProgram(t, first)
-	old.start()
-	put(p.ctx, t, "before")
-	refused(t, "upgrade it first", first.joiner("--control").Args()...)
-
-	must(t, "down", first.at())
-	first.Binary = binary
-	first.start()
-	harness.Get(t, work.AddRemote(p.ctx, 1, 2, mobula.Resource("old", 1)))
-	must(t, "drain", old.ID(), first.at())
-	old.AwaitExit("node ends") // That version has its own wording.
-	old.Binary = binary
-	old.start()
-
-	second, third := first.joiner("--control").start(), first.joiner("--control").start()
-	for _, member := range []*node{old, p.near, p.far} {
-		member.knows(second, third)
-	}
-	first.Kill()
-	old.has("before")
-	p.finish()
 }

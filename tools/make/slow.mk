@@ -12,8 +12,8 @@ TYPE_SEEDS ?= 20
 PROGRAM_SEED ?= 1
 PROGRAM_SEEDS ?= 100
 PROGRAM_FLAGS ?=
-# The commits whose nodes `make upgrade-test` runs beside the current ones.
-UPGRADE_FROM ?= 688c983 $(PREVIOUS)
+# The releases before PREVIOUS, whose clusters `make upgrade-test` upgrades. Commit 3cc0805 has only standalone nodes.
+UPGRADE_FROM ?= 688c983 70f1692
 
 LONG_integration := -E '/mobula/tests/integration'
 LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'
@@ -58,9 +58,9 @@ long-jobs-test: python .venv-libraries/built ## Run submissions on three servers
 	@$(call pytest-in,.venv-libraries) -m slow tests/hosts/test_long_jobs.py
 
 .PHONY: upgrade-test
-upgrade-test: python ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.
-	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/random_programs/test_random_programs.py); done
-	@$(call upgrade-from,$(PREVIOUS)) tests/cluster/test_lease_versions.py
+upgrade-test: python ## Restart the clusters of the releases before the previous one with the current program. It needs the git history.
+	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/cluster/test_upgrade.py); done
+	@echo "==> upgrade from 3cc0805"; $(call upgrade-from,3cc0805) tests/cluster/test_upgrade.py -k test_a_standalone_node
 
 .PHONY: debugger-test
 debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task, and run the long tests of breakpoints. It needs micromamba.
@@ -188,7 +188,7 @@ libraries-extended: python .venv-libraries/built .bin/minio.built ## Run the cas
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
 	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients search_service switch gvisor random_programs \
-	  observability/test_breakpoints.py cluster/test_lease_versions.py endurance/test_node_limits.py)
+	  observability/test_breakpoints.py cluster/test_upgrade.py endurance/test_node_limits.py)
 
 .PHONY: limits-test
 limits-test: python ## Keep 5 GB of small values in a store of 1 GB, start 530 actors, and use 70,000 different demands.

@@ -1047,7 +1047,7 @@ type Quantity struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Units, as in Options.
 	Units int64 `protobuf:"varint,2,opt,name=units,proto3" json:"units,omitempty"`
-	// Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
+	// Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024.
 	Fractions []int64 `protobuf:"varint,3,rep,packed,name=fractions,proto3" json:"fractions,omitempty"`
 	// In a heartbeat: the amount of the resource that the running tasks of each job hold, for at most 16 jobs.
 	Tasks         []*TaskUsage `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"`
@@ -2148,8 +2148,7 @@ type DetachedGroup struct {
 	Owner *NodeRef `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The node of each bundle, 16 bytes each. It is empty until all bundles have been reserved.
 	BundleNodes [][]byte `protobuf:"bytes,4,rep,name=bundle_nodes,json=bundleNodes,proto3" json:"bundle_nodes,omitempty"`
-	// Set instead of request if a bundle has a label selector. An older node would ignore the selectors, and does not take over a group
-	// without a request.
+	// Version 0.2.0 has stored this instead of request if a bundle has a label selector. Nodes only read it.
 	RequestWithSelectors *CreatePlacementGroup `protobuf:"bytes,5,opt,name=request_with_selectors,json=requestWithSelectors,proto3" json:"request_with_selectors,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -3479,8 +3478,7 @@ type PutKey struct {
 	Condition PutKey_Condition `protobuf:"varint,4,opt,name=condition,proto3,enum=mobula.v1.PutKey_Condition" json:"condition,omitempty"`
 	// The version for CONDITION_VERSION.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	// Whether the write may exceed StateLimits.key_bytes by up to 1 MiB. It is for fences. A server of an earlier version ignores the field,
-	// so a node sets it only if all servers have the node's own version.
+	// Whether the write may exceed StateLimits.key_bytes by up to 1 MiB. It is for fences.
 	UseReserve    bool `protobuf:"varint,6,opt,name=use_reserve,json=useReserve,proto3" json:"use_reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6935,7 +6933,9 @@ type PlaceBundlesResponse struct {
 	Never bool `protobuf:"varint,2,opt,name=never,proto3" json:"never,omitempty"`
 	// A sentence that says why the bundles do not fit: which resources a bundle lacks, or how many nodes the group needs and how many exist.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Whether the request had conditions on labels, and they were applied. An older server ignores them.
+	// Only nodes of version 0.2.0 use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/controlplane.proto.
 	LabelsApplied bool `protobuf:"varint,4,opt,name=labels_applied,json=labelsApplied,proto3" json:"labels_applied,omitempty"`
 	// Whether some of the bundles fit on their nodes only after running tasks have finished.
 	Waits         bool `protobuf:"varint,5,opt,name=waits,proto3" json:"waits,omitempty"`
@@ -6994,6 +6994,7 @@ func (x *PlaceBundlesResponse) GetReason() string {
 	return ""
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/controlplane.proto.
 func (x *PlaceBundlesResponse) GetLabelsApplied() bool {
 	if x != nil {
 		return x.LabelsApplied
@@ -7860,12 +7861,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\bmay_wait\x18\t \x01(\bR\amayWait\"i\n" +
 	"\fBundleDemand\x12+\n" +
 	"\x06demand\x18\x01 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\x12,\n" +
-	"\x06labels\x18\x02 \x03(\v2\x14.mobula.v1.NodeLabelR\x06labels\"\xa8\x01\n" +
+	"\x06labels\x18\x02 \x03(\v2\x14.mobula.v1.NodeLabelR\x06labels\"\xac\x01\n" +
 	"\x14PlaceBundlesResponse\x12%\n" +
 	"\x05rooms\x18\x01 \x03(\v2\x0f.mobula.v1.RoomR\x05rooms\x12\x14\n" +
 	"\x05never\x18\x02 \x01(\bR\x05never\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\x12%\n" +
-	"\x0elabels_applied\x18\x04 \x01(\bR\rlabelsApplied\x12\x14\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12)\n" +
+	"\x0elabels_applied\x18\x04 \x01(\bB\x02\x18\x01R\rlabelsApplied\x12\x14\n" +
 	"\x05waits\x18\x05 \x01(\bR\x05waits\"\x11\n" +
 	"\x0fGetLoadsRequest\"=\n" +
 	"\x10GetLoadsResponse\x12)\n" +

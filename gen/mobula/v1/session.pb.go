@@ -71,7 +71,7 @@ const (
 	FrameKind_FRAME_KIND_CONSUMED FrameKind = 22
 	// In both directions between nodes: Vacancy, a capacity report.
 	FrameKind_FRAME_KIND_VACANCY FrameKind = 23
-	// In both directions between nodes that have both set `locates`: Location.
+	// In both directions between nodes: Location.
 	FrameKind_FRAME_KIND_LOCATION FrameKind = 24
 	// In both directions, with one file descriptor attached: Segment.
 	FrameKind_FRAME_KIND_SEGMENT FrameKind = 32
@@ -843,9 +843,11 @@ type Hello struct {
 	// Whether the sender has lost the node that brought the job to it, and asks the driver's node to replace the lost
 	// node. The driver's node refuses if the job has ended.
 	ReplacesHome bool `protobuf:"varint,27,opt,name=replaces_home,json=replacesHome,proto3" json:"replaces_home,omitempty"`
-	// Whether the sender understands Location frames and stamps, when the role is node.
+	// Only nodes of version 0.2.0 and earlier use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
-	// Between nodes: a random id of the link, 16 bytes. A sender that sets it answers requests to fence the link.
+	// Between nodes: a random id of the link, 16 bytes. A fence names the link by it.
 	LinkId []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
 	// Between nodes: the sender's epoch. The receiver refuses an epoch that it knows to be dead.
 	Epoch uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -855,7 +857,9 @@ type Hello struct {
 	UsesPermits bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
 	// Whether the worker honours Execute.report_start. Otherwise a time limit counts from when the node sends the task.
 	ReportsStarts bool `protobuf:"varint,70,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
-	// Between nodes: as in Welcome.
+	// Only nodes of version 0.2.0 use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	TimeOptions bool `protobuf:"varint,71,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Priority of the job, from -9 to 9. The work of a job with a higher priority starts first. See Welcome.priorities.
 	Priority int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
@@ -1091,6 +1095,7 @@ func (x *Hello) GetReplacesHome() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Hello) GetLocates() bool {
 	if x != nil {
 		return x.Locates
@@ -1133,6 +1138,7 @@ func (x *Hello) GetReportsStarts() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Hello) GetTimeOptions() bool {
 	if x != nil {
 		return x.TimeOptions
@@ -1324,9 +1330,13 @@ type Welcome struct {
 	NetworkAddress string `protobuf:"bytes,13,opt,name=network_address,json=networkAddress,proto3" json:"network_address,omitempty"`
 	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
 	ClusterId []byte `protobuf:"bytes,14,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// To another node: whether the sender understands Location frames and stamps.
+	// Only nodes of version 0.2.0 and earlier use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	Locates bool `protobuf:"varint,15,opt,name=locates,proto3" json:"locates,omitempty"`
-	// Between nodes: whether this node answers requests to fence the link.
+	// Only nodes of version 0.2.0 and earlier use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	Fences bool `protobuf:"varint,16,opt,name=fences,proto3" json:"fences,omitempty"`
 	// Whether the node applies Bundle.label_selector. An older node would ignore it, so a client must not send it to such a node.
 	BundleSelectors bool `protobuf:"varint,17,opt,name=bundle_selectors,json=bundleSelectors,proto3" json:"bundle_selectors,omitempty"`
@@ -1474,6 +1484,7 @@ func (x *Welcome) GetClusterId() []byte {
 	return nil
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Welcome) GetLocates() bool {
 	if x != nil {
 		return x.Locates
@@ -1481,6 +1492,7 @@ func (x *Welcome) GetLocates() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Welcome) GetFences() bool {
 	if x != nil {
 		return x.Fences
@@ -2341,7 +2353,7 @@ type Vacancy struct {
 	Draining Draining `protobuf:"varint,4,opt,name=draining,proto3,enum=mobula.v1.Draining" json:"draining,omitempty"`
 	// Why the node can run no task of the template, whatever resources become free; tasks is 0 then.
 	Refusal *ErrorValue `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// How many of `tasks` can run at the same time. The others would wait in the sender's queue. Earlier versions send 0.
+	// How many of `tasks` can run at the same time. The others would wait in the sender's queue.
 	Concurrent uint32 `protobuf:"varint,6,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
 	// Whether tasks of the template wait for resources on the sender, and will not start soon.
 	Overdue bool `protobuf:"varint,7,opt,name=overdue,proto3" json:"overdue,omitempty"`
@@ -2362,7 +2374,7 @@ type Vacancy struct {
 	StandbyWaitNs int64 `protobuf:"varint,13,opt,name=standby_wait_ns,json=standbyWaitNs,proto3" json:"standby_wait_ns,omitempty"`
 	// The work that starts before the template's tasks on the sender, for display; empty if there is none.
 	Ahead string `protobuf:"bytes,14,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	// With DRAINING_LAST: how often the sender has entered that phase. DRAINING_QUIET repeats the number. Earlier versions send 0.
+	// With DRAINING_LAST: how often the sender has entered that phase. DRAINING_QUIET repeats the number.
 	DrainRound    uint32 `protobuf:"varint,15,opt,name=drain_round,json=drainRound,proto3" json:"drain_round,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3845,7 +3857,7 @@ type GetActor struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Its namespace. If it is empty, the job's namespace is used.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Between nodes: the actor, 16 bytes. If it is set, the name is ignored, except by nodes of earlier versions.
+	// Between nodes: the actor, 16 bytes. If it is set, the name is ignored.
 	ActorId       []byte `protobuf:"bytes,3,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4130,7 +4142,7 @@ type Reply struct {
 	NamedActors []*NamedActor `protobuf:"bytes,10,rep,name=named_actors,json=namedActors,proto3" json:"named_actors,omitempty"`
 	// Nanoseconds for which a StartPermit is valid, counted from before the query was sent.
 	PermitNs int64 `protobuf:"varint,11,opt,name=permit_ns,json=permitNs,proto3" json:"permit_ns,omitempty"`
-	// To the owner of a placement group: the labels of the node that has reserved bundles. Older nodes leave it empty.
+	// To the owner of a placement group: the labels of the node that has reserved bundles.
 	NodeLabels map[string]string `protobuf:"bytes,12,rep,name=node_labels,json=nodeLabels,proto3" json:"node_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The objects that a Reborrow may borrow, as concatenated ids.
 	ObjectIds []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
@@ -5862,7 +5874,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x83\v\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x8b\v\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5896,14 +5908,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0fexecutable_hash\x18\x18 \x01(\fR\x0eexecutableHash\x12$\n" +
 	"\x0edriver_node_id\x18\x19 \x01(\fR\fdriverNodeId\x12.\n" +
 	"\x13driver_node_address\x18\x1a \x01(\tR\x11driverNodeAddress\x12#\n" +
-	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x18\n" +
-	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
+	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x1c\n" +
+	"\alocates\x18\x1c \x01(\bB\x02\x18\x01R\alocates\x12\x17\n" +
 	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12\x14\n" +
 	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\x12&\n" +
 	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
 	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12%\n" +
-	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12!\n" +
-	"\ftime_options\x18G \x01(\bR\vtimeOptions\x12\x1a\n" +
+	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12%\n" +
+	"\ftime_options\x18G \x01(\bB\x02\x18\x01R\vtimeOptions\x12\x1a\n" +
 	"\bpriority\x18* \x01(\x11R\bpriority\x12\x1e\n" +
 	"\n" +
 	"reconnects\x18< \x01(\bR\n" +
@@ -5926,7 +5938,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xcc\x05\n" +
+	"storeBytes\"\xd4\x05\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -5944,9 +5956,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x11item_credit_bytes\x18\f \x01(\x04R\x0fitemCreditBytes\x12'\n" +
 	"\x0fnetwork_address\x18\r \x01(\tR\x0enetworkAddress\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x0e \x01(\fR\tclusterId\x12\x18\n" +
-	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
-	"\x06fences\x18\x10 \x01(\bR\x06fences\x12)\n" +
+	"cluster_id\x18\x0e \x01(\fR\tclusterId\x12\x1c\n" +
+	"\alocates\x18\x0f \x01(\bB\x02\x18\x01R\alocates\x12\x1a\n" +
+	"\x06fences\x18\x10 \x01(\bB\x02\x18\x01R\x06fences\x12)\n" +
 	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\x12!\n" +
 	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\x12!\n" +
 	"\ftime_options\x18F \x01(\bR\vtimeOptions\x12\x1e\n" +

@@ -463,7 +463,7 @@ type Value struct {
 	Block *Block `protobuf:"bytes,5,opt,name=block,proto3" json:"block,omitempty"`
 	// Between nodes: the length of the stored layout, which the receiver fetches by the object's id.
 	AwayBytes uint64 `protobuf:"varint,6,opt,name=away_bytes,json=awayBytes,proto3" json:"away_bytes,omitempty"`
-	// With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+	// With away_bytes: a number that is not 0 and identifies the bytes. A
 	// reconstructed value has a different stamp from the lost value.
 	AwayStamp uint32 `protobuf:"varint,7,opt,name=away_stamp,json=awayStamp,proto3" json:"away_stamp,omitempty"`
 	// With away_stamp: whether the bytes are in the sender's object store.

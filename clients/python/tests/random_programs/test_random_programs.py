@@ -1,29 +1,25 @@
-"""A few random programs, and rolling upgrades under them. ``make random-programs`` runs any range of seeds, with all kinds of faults."""
+"""A few random programs. ``make random-programs`` runs any range of seeds, with all kinds of faults."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
-from support.eventually import eventually
 from support.nodes import nodes
 
 from mobula import exceptions
 from random_programs import guarantees
-from random_programs.cluster import ALL_SLOTS, SERVERS, TIMEOUT_S, Cluster, Node
+from random_programs.cluster import SERVERS, Cluster, Node
 from random_programs.network import Loopback
-from random_programs.program import FAULTS, OPERATIONS, OPTIONAL, generate
+from random_programs.program import FAULTS, OPERATIONS, generate
 from random_programs.rounds import run_round
 from random_programs.sequential import evaluate
 from random_programs.steps import HOME, SLOTS, Step
 
 _ONE_SERVER = (SERVERS[0], HOME, *SLOTS)
-_EARLIER_LACKS = (*FAULTS, *OPTIONAL, "nested_actor", "restart")
-"""What the programs leave out beside nodes of the earlier version, which has known faults there."""
 _CHECKED_SEEDS = (1, 2, 3)
 """The seeds that ``make check`` runs, as one job."""
 
@@ -38,12 +34,6 @@ def _cluster(binaries: Mapping[str, str]) -> Iterator[Cluster]:
             yield cluster
         finally:
             cluster.close()
-
-
-@pytest.fixture
-def earlier() -> str:
-    """The mobula program of the earlier version."""
-    return os.environ.get("MOBULA_EARLIER_BINARY") or pytest.skip("needs a second build: make upgrade-test")
 
 
 def test_a_descriptor_that_closes_during_the_count_is_left_out(monkeypatch, tmp_path) -> None:
@@ -89,47 +79,3 @@ def test_programs_give_the_results_of_a_sequential_run_while_nodes_are_killed_an
     with _cluster(dict.fromkeys(_ONE_SERVER, binary)) as cluster:
         for seed, steps in programs.items():
             assert run_round(cluster, f"seed {seed}", steps, last=seed == _CHECKED_SEEDS[-1])["correct"] > 20
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("earlier_slots", [(SERVERS[0], HOME), SLOTS, ("a", HOME)], ids="+".join)
-def test_nodes_of_two_versions_work_together(binary: str, earlier: str, earlier_slots: tuple[str, ...]) -> None:
-    with _cluster({slot: earlier if slot in earlier_slots else binary for slot in _ONE_SERVER}) as cluster:
-        run_round(cluster, "seed 1", generate(1, _EARLIER_LACKS), last=False)
-        run_round(cluster, "seed 2", _with_fault(generate(2, _EARLIER_LACKS), Step("drain", target="b")), last=False)
-        run_round(cluster, "seed 3", _with_fault(generate(3, [*_EARLIER_LACKS, "scatter", "stream"]), Step("kill", target="c")))
-
-
-@pytest.mark.slow
-def test_a_cluster_is_upgraded_one_node_at_a_time(binary: str, earlier: str) -> None:
-    """Follows "Upgrading" in docs/clusters/maintenance.md. A program runs while each node is replaced, except for the node of its driver."""
-    with _cluster(dict.fromkeys(ALL_SLOTS, earlier)) as cluster, ThreadPoolExecutor(1) as operator:
-        _await_voters(cluster)
-        cluster.binaries = dict.fromkeys(ALL_SLOTS, binary)
-        for seed, slot in enumerate((*SERVERS, *SLOTS)):
-            steps = generate(seed, _EARLIER_LACKS)
-            if slot in SERVERS:
-                run_round(cluster, f"seed {seed}", steps, last=False, meanwhile=operator.submit(_upgrade, cluster, slot))
-            else:
-                run_round(cluster, f"seed {seed}", _with_fault(steps, Step("drain", target=slot)), last=slot == SLOTS[-1])
-        _upgrade(cluster, HOME)
-        run_round(cluster, "seed 6", generate(6, FAULTS))
-        assert {node.binary for node in cluster.nodes.values()} == {binary}
-
-
-def _with_fault(steps: list[Step], fault: Step) -> list[Step]:
-    return [*steps[:30], fault, *steps[30:]]
-
-
-def _upgrade(cluster: Cluster, slot: str) -> None:
-    """Drains a node, and starts the new program in its directory."""
-    node = cluster.nodes[slot]
-    drain = cluster.nodes["a"].run("drain", node.id, f"--timeout={TIMEOUT_S}s")
-    assert drain.returncode == 0, drain.stderr
-    node.process.wait(TIMEOUT_S)
-    cluster.start(slot, node.directory)
-    _await_voters(cluster)
-
-
-def _await_voters(cluster: Cluster) -> None:
-    eventually(lambda: cluster.nodes[SERVERS[0]].run("controlplane", "servers").stdout.count("voting") == len(SERVERS), "all servers to vote")

@@ -77,7 +77,7 @@ type ProbeResponse struct {
 	Led bool `protobuf:"varint,1,opt,name=led,proto3" json:"led,omitempty"`
 	// Addresses of the servers.
 	Servers []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
-	// The lease of the nodes that this server admits, in nanoseconds; 0 from a server of an earlier version.
+	// The lease of the nodes that this server admits, in nanoseconds.
 	LeaseNs int64 `protobuf:"varint,3,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
 	// The secret with which the caller's guard process proves that this epoch and its workers have exited.
 	ExitToken     string `protobuf:"bytes,4,opt,name=exit_token,json=exitToken,proto3" json:"exit_token,omitempty"`

@@ -38,7 +38,7 @@ const (
 type AccessServiceClient interface {
 	// Probe answers immediately, from the server's local state.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
-	// DialBack connects to the calling node, to check that other nodes can reach it. Older servers answer UNIMPLEMENTED.
+	// DialBack connects to the calling node, to check that other nodes can reach it.
 	DialBack(ctx context.Context, in *DialBackRequest, opts ...grpc.CallOption) (*DialBackResponse, error)
 	// Enlist gives a node that has joined the credentials that it needs to become a server. It fails with
 	// PERMISSION_DENIED if the node's token is for members only.
@@ -127,7 +127,7 @@ func (c *accessServiceClient) RevokeToken(ctx context.Context, in *RevokeTokenRe
 type AccessServiceServer interface {
 	// Probe answers immediately, from the server's local state.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
-	// DialBack connects to the calling node, to check that other nodes can reach it. Older servers answer UNIMPLEMENTED.
+	// DialBack connects to the calling node, to check that other nodes can reach it.
 	DialBack(context.Context, *DialBackRequest) (*DialBackResponse, error)
 	// Enlist gives a node that has joined the credentials that it needs to become a server. It fails with
 	// PERMISSION_DENIED if the node's token is for members only.

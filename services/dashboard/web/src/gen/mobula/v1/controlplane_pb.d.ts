@@ -160,7 +160,7 @@ export declare type Quantity = Message<"mobula.v1.Quantity"> & {
   units: bigint;
 
   /**
-   * Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
+   * Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024.
    *
    * @generated from field: repeated int64 fractions = 3;
    */
@@ -195,7 +195,7 @@ export declare type QuantityJson = {
   units?: string;
 
   /**
-   * Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024. Older nodes leave it empty.
+   * Only in heartbeats, for a resource such as GPU: the free units of each device that is partly used; at most 1,024.
    *
    * @generated from field: repeated int64 fractions = 3;
    */

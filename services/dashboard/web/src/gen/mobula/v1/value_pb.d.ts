@@ -137,7 +137,7 @@ export declare type Value = Message<"mobula.v1.Value"> & {
   awayBytes: bigint;
 
   /**
-   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+   * With away_bytes: a number that is not 0 and identifies the bytes. A
    * reconstructed value has a different stamp from the lost value.
    *
    * @generated from field: uint32 away_stamp = 7;
@@ -201,7 +201,7 @@ export declare type ValueJson = {
   awayBytes?: string;
 
   /**
-   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A
+   * With away_bytes: a number that is not 0 and identifies the bytes. A
    * reconstructed value has a different stamp from the lost value.
    *
    * @generated from field: uint32 away_stamp = 7;
