@@ -135,6 +135,7 @@ func (s *Server) open(ctx context.Context) error {
 	s.mesh.Start(file.Cluster)
 	s.wg.Go(s.watchHealth)
 	s.wg.Go(newReconciler(s).run)
+	s.wg.Go(s.mirrorNodes)
 	if !alone {
 		return nil
 	}

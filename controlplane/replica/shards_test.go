@@ -116,3 +116,26 @@ func TestNodesCannotChangeTheLayout(t *testing.T) {
 		}
 	})
 }
+
+// Nobody asks the other shards after the death, and the reconciler's next pass comes later.
+func TestAllShardsLearnOfADeathAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		all := r.cluster(3, 3)
+		for node := 1; node <= 5; node++ {
+			r.apply(all[0], register(node))
+			time.Sleep(time.Second + defaultElection/10)
+			dead := &mobulav1.MarkNodeDead{Ref: ref(node, 1), Cause: exited()}
+			r.apply(all[node%3], &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: dead}})
+			time.Sleep(defaultElection / 10)
+			for _, m := range all {
+				for number, g := range m.process().groups() {
+					if g.Leads() && g.Stale().Alive(ref(node, 1)) {
+						t.Errorf("node %d is alive in shard %d", node, number)
+					}
+				}
+			}
+		}
+	})
+}

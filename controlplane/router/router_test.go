@@ -270,3 +270,72 @@ func TestMuchIsMovedAndMirroredInParts(t *testing.T) {
 	r.must(err)
 	wantLive("after the job", views, 0)
 }
+
+// delayed is a shard at which something happens between the update of its mirror and the arrival of a node's batch.
+type delayed struct {
+	*fake
+	meanwhile func()
+}
+
+func (d delayed) Apply(ctx context.Context, b *mobulav1.Batch) (*mobulav1.BatchResult, error) {
+	if b.GetSender() != nil {
+		d.meanwhile()
+	}
+	return d.fake.Apply(ctx, b)
+}
+
+func TestEveryShardOrdersACommandAndTheDeathOfItsSender(t *testing.T) {
+	t.Parallel()
+	const accepted, refused = mobulav1.ResultCode_RESULT_CODE_OK, mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD
+	for name, c := range map[string]struct {
+		diesFirst, mirrored bool
+		want                mobulav1.ResultCode
+	}{
+		"the node dies before it sends the command":    {diesFirst: true, want: refused},
+		"the shard learns of the death first":          {mirrored: true, want: refused},
+		"the command arrives just ahead of the mirror": {want: accepted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r, ctx, sequence := newRig(t), t.Context(), uint64(0)
+			stays, dies := &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}, &mobulav1.NodeRef{NodeId: id16(2), Epoch: 1}
+			apply := func(c *mobulav1.Command) {
+				sequence++
+				c.Sequence = sequence
+				_, err := r.Apply(ctx, &mobulav1.Batch{ClientId: id16(0), Commands: []*mobulav1.Command{c}})
+				r.must(err)
+			}
+			die := func() {
+				cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}
+				apply(&mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: dies, Cause: cause}}})
+				if c.mirrored {
+					r.must(r.Mirror(ctx, r.fakes[0].Stale(), 1))
+				}
+			}
+			apply(register(1))
+			apply(register(2))
+			apply(startJob(10, stays))
+			r.addShard(ctx)
+			r.must(r.Split(ctx))
+			if c.diesFirst {
+				die()
+			}
+			actor := 0
+			for state.ShardOf(state.SlotOf(id16(actor)), 2) != 1 {
+				actor++
+			}
+			create := &mobulav1.Command_CreateActor{CreateActor: &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(10), Class: "C", Node: dies}}
+			slow := New(func() []Shard { return []Shard{r.fakes[0], delayed{r.fakes[1], die}} }, 0)
+			got, err := slow.Apply(ctx, &mobulav1.Batch{ClientId: id16(2), Sender: dies, Commands: []*mobulav1.Command{{Sequence: 1, Kind: create}}})
+			r.must(err)
+			if code := got.GetResults()[0].GetCode(); code != c.want {
+				t.Errorf("the result is %v, want %v", code, c.want)
+			}
+			views, err := r.Read(ctx, true)
+			r.must(err)
+			if actors := r.spread(views); (len(actors) == 1) != (c.want == accepted) || len(actors) == 1 && !strings.Contains(actors[0], "DEAD") {
+				t.Errorf("after the death, the actors are %q", actors)
+			}
+		})
+	}
+}
