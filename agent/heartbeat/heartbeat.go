@@ -95,7 +95,7 @@ func Configure(cfg *service.Config, length time.Duration) {
 
 // Run sends heartbeats with the node's free resources until ctx is done, and then returns nil. It returns an error if the node must stop,
 // because it was declared dead or its lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
-// Once the control plane knows the node, Run calls heard repeatedly.
+// After such an error, the node sends nothing more to its cluster. Once the control plane knows the node, Run calls heard repeatedly.
 func (s *Sender) Run(ctx context.Context, heard func()) error {
 	p := heartbeater{lease: lease.Shortest, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: !s.Server}
 	s.extend(&p, p.heard)
@@ -105,6 +105,9 @@ func (s *Sender) Run(ctx context.Context, heard func()) error {
 	for why == nil && ctx.Err() == nil {
 		if p.wake(suspended()); p.due() {
 			why = s.send(ctx, &p)
+		}
+		if why == nil && s.Node.LeaseIsOver() {
+			why = errors.New("its lease expired before the answer to a heartbeat arrived")
 		}
 		if p.known {
 			heard()
@@ -116,6 +119,7 @@ func (s *Sender) Run(ctx context.Context, heard func()) error {
 	if ctx.Err() != nil {
 		return nil //nolint:nilerr // The caller has stopped the heartbeats.
 	}
+	s.Node.EndLease()
 	return why
 }
 
@@ -139,7 +143,7 @@ func (s *Sender) extend(p *heartbeater, from time.Time) {
 	if p.bound {
 		length = p.lease + workersMargin
 	}
-	s.Node.Lease(length - time.Since(from))()
+	s.Node.RenewLease(length - time.Since(from))
 }
 
 // leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one pause ago. The

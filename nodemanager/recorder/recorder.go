@@ -4,6 +4,7 @@
 //   - Commands reach the control plane in the order in which they were queued, with one batch in flight at a time.
 //   - A batch is retried until it is answered or the node closes. Each command has a sequence number, so the control plane applies it only once.
 //   - A command that Record has queued is never dropped. Note drops its command if the queue is full.
+//   - Each batch names the node's epoch, so the control plane refuses it after the node's death. Nothing is sent after the lease has expired.
 //   - A malformed command fails alone. A text that only people read is shortened, so that it cannot make its command malformed.
 //
 // Locking: the recorder has no lock of its own. The node's lock guards the queue, so commands are queued in the order of the events that
@@ -47,11 +48,20 @@ type Loop interface {
 	Event(f func())
 }
 
+// Sender is the epoch of a node for which a recorder sends commands.
+type Sender struct {
+	// Ref identifies the epoch.
+	Ref *mobulav1.NodeRef
+	// LeaseIsOver reports whether the epoch's lease has expired. It is called without the node's lock.
+	LeaseIsOver func() bool
+}
+
 // Recorder is the queue of a node's commands for the control plane.
 type Recorder struct {
 	ctx      context.Context // cancelled when the node closes
 	client   mobulav1.ControlPlaneServiceClient
 	clientID [16]byte
+	sender   Sender
 	log      *slog.Logger
 	wake     chan struct{} // tells Run that the queue has commands
 
@@ -79,14 +89,14 @@ type flushWaiter struct {
 }
 
 // New returns a recorder that works until ctx is cancelled. It sends nothing until Run is called.
-func New(ctx context.Context, client mobulav1.ControlPlaneServiceClient, loop Loop, log *slog.Logger) *Recorder {
-	r := &Recorder{ctx: ctx, client: client, log: log, wake: make(chan struct{}, 1), loop: loop}
+func New(ctx context.Context, client mobulav1.ControlPlaneServiceClient, sender Sender, loop Loop, log *slog.Logger) *Recorder {
+	r := &Recorder{ctx: ctx, client: client, sender: sender, log: log, wake: make(chan struct{}, 1), loop: loop}
 	_, _ = rand.Read(r.clientID[:]) // never fails: crypto/rand stops the process instead
 	return r
 }
 
-// Record queues a command. If done is not nil, it is called under the node's lock with the command's result. If the whole batch failed, done
-// receives an error instead, and the command may have been applied.
+// Record queues a command. If done is not nil, it is called under the node's lock with the command's result. If the batch failed or the node is
+// dead, done receives an error instead, which says whether the command may have been applied.
 func (r *Recorder) Record(c *mobulav1.Command, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
 	r.queued++
 	c.Sequence = r.queued
@@ -241,14 +251,17 @@ func (r *Recorder) takeBatch() []entry {
 	return batch
 }
 
-// send retries a batch until the control plane answers it or the node closes. It runs without the node's lock.
+// send retries a batch until the control plane answers it, the lease expires or the node closes. It runs without the node's lock.
 func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.ErrorValue) {
-	m := &mobulav1.Batch{ClientId: r.clientID[:], Acked: batch[0].command.GetSequence() - 1}
+	m := &mobulav1.Batch{ClientId: r.clientID[:], Sender: r.sender.Ref, Acked: batch[0].command.GetSequence() - 1}
 	for _, e := range batch {
 		m.Commands = append(m.Commands, e.command)
 	}
 	retry := backoff.New(retryDelay, retryDelayMax)
 	for {
+		if r.sender.LeaseIsOver() {
+			return nil, unavailable("the node's lease has expired", mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED)
+		}
 		ctx, cancel := context.WithTimeout(r.ctx, attemptTimeout)
 		resp, err := r.client.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: m})
 		cancel()
@@ -258,10 +271,7 @@ func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.Err
 		case err == nil:
 			err = errors.New("the number of results differs from the number of commands")
 		case r.ctx.Err() != nil:
-			return nil, &mobulav1.ErrorValue{
-				Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: "the node is shutting down",
-				Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-			}
+			return nil, unavailable("the node is shutting down", mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED)
 		case retryable(err):
 			r.log.Warn("control plane does not answer; trying again", "error", err, "commands", len(batch))
 			r.loop.Lock()
@@ -293,6 +303,8 @@ func (r *Recorder) finish(batch []entry, results []*mobulav1.CommandResult, fail
 			result = results[i]
 		}
 		switch {
+		case e.done != nil && result.GetCode() == mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD: // The refusal says nothing about the record.
+			e.done(nil, unavailable("the control plane refuses this node's commands: "+result.GetMessage(), mobulav1.Execution_EXECUTION_NOT_EXECUTED))
 		case e.done != nil:
 			e.done(result, failed)
 		case result != nil && result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
@@ -317,6 +329,10 @@ func (r *Recorder) logRefusal(c *mobulav1.Command, result *mobulav1.CommandResul
 		level, r.reported = slog.LevelWarn, kind
 	}
 	r.log.Log(r.ctx, level, "control plane refused a command", "command", kind, "code", result.GetCode(), "message", result.GetMessage())
+}
+
+func unavailable(message string, x mobulav1.Execution) *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: message, Execution: x}
 }
 
 func kindOf(c *mobulav1.Command) string { return fmt.Sprintf("%T", c.GetKind()) }

@@ -31,15 +31,19 @@ func (l *fakeLoop) Event(f func()) {
 type fakeControlPlane struct {
 	mobulav1.ControlPlaneServiceClient
 	errs     []error
+	dead     uint64     // the epoch whose commands are refused
 	attempts [][]uint64 // the sequence numbers of each call
 }
 
 func (c *fakeControlPlane) ApplyCommands(_ context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
 	var sequences []uint64
-	result := new(mobulav1.BatchResult)
+	result, code := new(mobulav1.BatchResult), mobulav1.ResultCode_RESULT_CODE_OK
+	if c.dead != 0 && r.GetBatch().GetSender().GetEpoch() == c.dead {
+		code = mobulav1.ResultCode_RESULT_CODE_SENDER_DEAD
+	}
 	for _, command := range r.GetBatch().GetCommands() {
 		sequences = append(sequences, command.GetSequence())
-		result.Results = append(result.Results, &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_OK})
+		result.Results = append(result.Results, &mobulav1.CommandResult{Code: code})
 	}
 	c.attempts = append(c.attempts, sequences)
 	if i := len(c.attempts) - 1; i < len(c.errs) {
@@ -54,7 +58,8 @@ func (c *fakeControlPlane) ApplyCommands(_ context.Context, r *mobulav1.ApplyCom
 func newRecorder(t *testing.T, errs ...error) (*Recorder, *fakeControlPlane) {
 	t.Helper()
 	c := &fakeControlPlane{errs: errs}
-	return New(t.Context(), c, new(fakeLoop), slog.New(slog.DiscardHandler)), c
+	sender := Sender{Ref: &mobulav1.NodeRef{Epoch: 7}, LeaseIsOver: func() bool { return false }}
+	return New(t.Context(), c, sender, new(fakeLoop), slog.New(slog.DiscardHandler)), c
 }
 
 func TestABatchIsRetriedWithTheSameSequenceNumbers(t *testing.T) {
@@ -177,4 +182,34 @@ func TestTextsForPeopleFitTheLimitsOfTheControlPlane(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestTheCommandsOfADeadNodeFail(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, c := newRecorder(t)
+		c.dead = r.sender.Ref.GetEpoch()
+		go r.Run()
+		reply := new(mobulav1.Reply)
+		r.Apply(t.Context(), new(mobulav1.Command), reply)
+		if e := reply.GetError(); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE || e.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+			t.Errorf("the error is %v", e)
+		}
+	})
+}
+
+func TestNothingIsSentAfterTheLeaseHasExpired(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, c := newRecorder(t, status.Error(codes.Unavailable, "no leader"))
+		r.sender.LeaseIsOver = func() bool { return len(c.attempts) > 0 }
+		go r.Run()
+		for range 2 { // The first command is not retried, and the second is never sent.
+			reply := new(mobulav1.Reply)
+			r.Apply(t.Context(), new(mobulav1.Command), reply)
+			if !strings.Contains(reply.GetError().GetMessage(), "lease has expired") || len(c.attempts) != 1 {
+				t.Errorf("after the attempts %v, the error is %v", c.attempts, reply.GetError())
+			}
+		}
+	})
 }

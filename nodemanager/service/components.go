@@ -19,11 +19,12 @@ import (
 //nolint:funlen // It is a list without branches, with one line for each link.
 func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.loop = &eventLoop{
-		shared:   n.shared,
-		stop:     stop,
-		sessions: make(map[ownership.Session]*session),
+		shared:    n.shared,
+		stop:      stop,
+		dismissed: make(chan struct{}),
+		sessions:  make(map[ownership.Session]*session),
 	}
-	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, nodeLock{n.loop}, n.log)
+	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, recorder.Sender{Ref: n.nodeRef(), LeaseIsOver: n.leaseIsOver}, nodeLock{n.loop}, n.log)
 	n.status = &nodeStatus{
 		shared:   n.shared,
 		reserved: make(chan struct{}, 1),
@@ -178,6 +179,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		storage:     n.storage,
 		jobs:        n.jobs,
 		unavailable: make(map[id.Node]string),
+		deadThrough: make(map[id.Node]uint64),
 		bulk:        make(map[id.Node]bulkClient),
 	}
 	n.reachability = &reachabilityProber{

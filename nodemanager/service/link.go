@@ -38,6 +38,7 @@ const (
 type link struct {
 	forwarding
 	node    id.Node
+	epoch   uint64 // the peer's epoch; 0 until its Hello or Welcome has arrived
 	address string // where the peer accepts connections
 	job     *job
 	session *session // nil before the link is open, and after it has closed
@@ -74,12 +75,13 @@ func (l *link) prepareDial(address string, hint uint32) {
 // onWelcome records the peer's first credit, for a link that this node opens.
 func (l *link) onWelcome(w *mobulav1.Welcome) {
 	l.raiseCredit(w.GetCreditBytes(), w.GetCreditCount())
+	l.epoch = w.GetEpoch()
 }
 
 // onHello prepares a link that the peer opens.
 func (l *link) onHello(h *mobulav1.Hello) {
 	l.address, l.id = h.GetAddress(), h.GetLinkId()
-	l.toDriver = driverNodeOf(h).node == l.node
+	l.epoch, l.toDriver = h.GetEpoch(), driverNodeOf(h).node == l.node
 	l.init(l, 0)
 	l.raiseCredit(creditWindow, creditCount)
 }

@@ -21,6 +21,7 @@ import (
 // Invariants:
 //   - When an event releases the lock, no state machine has a pending effect.
 //   - Every session to which an event has appended a frame is flushed at the end of that event.
+//   - An event that begins after the node's lease has expired finds all links closed, so it sends nothing to a peer.
 //   - No background goroutine starts after beginClose, so stopBackground waits for all of them.
 //
 // The methods need the lock, except those that take it and stopBackground.
@@ -33,10 +34,12 @@ type eventLoop struct {
 
 	stop       context.CancelFunc // cancels shared.ctx
 	background sync.WaitGroup
+	dismissed  chan struct{} // closed when Node.Close has told the drivers that the node shuts down
 
 	mu          sync.Mutex // guards the fields below, the state machines, and the fields of all components
 	eventTime   int64      // when the current event began, on the node's clock
 	closed      bool
+	cutOff      bool       // the lease is over, and the links were closed
 	applying    bool       // applyLifecycleEffects is running
 	dirty       []*session // the sessions that have frames to flush
 	sessions    map[ownership.Session]*session
@@ -61,7 +64,26 @@ func (el *eventLoop) locked(f func()) {
 func (el *eventLoop) beginEvent() {
 	el.mu.Lock()
 	el.eventTime = el.clock()
+	if el.lease.isOverAt(el.eventTime) && !el.cutOff {
+		el.cutOff = true
+		for _, s := range el.sessions {
+			if s.link != nil {
+				s.conn.Fail(errLeaseOver)
+			}
+		}
+	}
 }
+
+// awaitCloseIfLeaseIsOver is called without the lock, before the end of a session is handled. If the lease is over, the end of a link or of a
+// worker is only a consequence of that. Handling it would retry work and report deaths, so it waits until the node closes.
+func (el *eventLoop) awaitCloseIfLeaseIsOver(s *session) {
+	if (s.link != nil || s.worker != nil) && el.leaseIsOver() {
+		<-el.dismissed
+	}
+}
+
+// dismiss ends the waits of awaitCloseIfLeaseIsOver. It is called once, without the lock.
+func (el *eventLoop) dismiss() { close(el.dismissed) }
 
 // flushEvent applies all pending effects and flushes the sessions that have new frames. The caller keeps the lock.
 func (el *eventLoop) flushEvent() {

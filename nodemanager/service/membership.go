@@ -26,9 +26,20 @@ func (m Membership) Load() (free []*mobulav1.Quantity, queued uint32) {
 // has reserved or released resources here. The control plane sets capacity aside for a group until it gets the node's next heartbeat.
 func (m Membership) Reserved() <-chan struct{} { return m.status.heartbeatSignal() }
 
-// Lease returns a function that grants or renews the workers' lease. The lease expires d after the call of Lease. The workers are then
-// killed, even if this process is suspended.
-func (m Membership) Lease(d time.Duration) (renew func()) { return m.workers.lease(d) }
+// RenewLease grants or renews the lease of the node and its workers, unless it is over. When it expires after d, the workers are killed even
+// if this process is paused, and the node sends nothing more to the control plane or to its peers. The caller must then close the node.
+func (m Membership) RenewLease(d time.Duration) {
+	until, renewWorkers := m.loop.clock()+int64(d), m.workers.lease(d)
+	if m.loop.lease.renew(until) {
+		renewWorkers()
+	}
+}
+
+// EndLease makes the node's lease expire now. The caller must then close the node, which stops its workers.
+func (m Membership) EndLease() { m.loop.lease.end() }
+
+// LeaseIsOver reports whether the node's lease has expired.
+func (m Membership) LeaseIsOver() bool { return m.loop.leaseIsOver() }
 
 // SetExitNotice arranges for a token to be sent to some servers if this process dies, once all its workers are gone.
 func (m Membership) SetExitNotice(token string, servers []string) {

@@ -161,7 +161,7 @@ func (n *Node) ServeOwner(nc net.Conn) error { return n.sessions.receive(nc, &se
 
 // Close closes all sessions, stops all workers, and waits for them. The worker pool limits how long that takes.
 func (n *Node) Close() error {
-	n.loop.lock()
+	n.loop.beginEvent() // If the lease is over, the peers get no Goodbye.
 	open, first := n.loop.beginClose()
 	n.wake.Stop()
 	n.loop.unlock()
@@ -175,6 +175,7 @@ func (n *Node) Close() error {
 			}
 		}
 	}
+	n.loop.dismiss()
 	if os.Getenv("GOCOVERDIR") != "" {
 		n.workers.awaitExits(open, coverageGrace)
 	} else if n.tracer.Enabled() {
@@ -198,6 +199,9 @@ func (n *Node) Membership() Membership {
 
 // ServeNode serves a connection from another node until it closes. The node must have a Network.
 func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
+	if n.leaseIsOver() {
+		return errors.Join(errLeaseOver, nc.Close())
+	}
 	switch protocol {
 	case ProtocolSession:
 		return n.sessions.receive(nc, &session{link: newLink(from, nil)})

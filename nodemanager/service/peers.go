@@ -30,6 +30,7 @@ type peerLinks struct {
 	sessions  sessionReader
 
 	unavailable map[id.Node]string     // the peers that cannot be reached or refuse links, with the reason
+	deadThrough map[id.Node]uint64     // for each node with a dead epoch, the latest such epoch that this node knows of
 	bulk        map[id.Node]bulkClient // the clients for the nodes that other nodes have named as sources of values
 }
 
@@ -148,6 +149,7 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 // dial connects to the peer of a link, and opens the link's session.
 func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	hello.Reconnects = l.job.spillback.reconnects // The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
+	hello.Epoch = pl.cfg.Epoch
 	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
 	defer cancel()
 	nc, err := dialPeer(ctx, pl.shared, l.node, l.address, ProtocolSession)
@@ -180,6 +182,10 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 		return nil, errShutdown
 	}
 	l.onWelcome(w) // The callers of linkTo read the link without the lock, as soon as attach has opened it.
+	if err := pl.checkEpochs(l); err != nil {
+		_ = conn.Close() // No work has been sent, so an error does not matter.
+		return nil, err
+	}
 	pl.attach(s, l, l.job)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
@@ -266,23 +272,5 @@ func (pl *peerLinks) closeBulkClients() {
 	pl.loop.unlock()
 	for _, c := range clients {
 		_ = c.client.Close() // Close never fails.
-	}
-}
-
-// closeLinksTo closes all links to a node that has been declared dead.
-func (pl *peerLinks) closeLinksTo(r *mobulav1.NodeRecord) {
-	node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
-	if err != nil {
-		return
-	}
-	delete(pl.unavailable, node)
-	pl.dropBulkClient(node)
-	for _, j := range pl.jobs.all() {
-		j.forgetClosed(node)
-		for _, l := range j.links {
-			if l.peerDead = l.peerDead || l.node == node; l.node == node && l.session != nil {
-				l.session.conn.Fail(fmt.Errorf("it was declared dead: %s", r.GetCause().GetMessage()))
-			}
-		}
 	}
 }

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -76,7 +77,7 @@ func (ss *sessionServer) receive(nc net.Conn, s *session) error {
 	stop := context.AfterFunc(ss.ctx, func() { conn.Fail(context.Canceled) })
 	defer stop()
 	err := ss.hello(s)
-	if r, ok := errors.AsType[*refusal](err); ok {
+	if r, ok := errors.AsType[*refusal](err); ok && (s.link == nil || !ss.leaseIsOver()) {
 		if conn.Send(mobulav1.FrameKind_FRAME_KIND_REFUSED, &mobulav1.Refused{Error: r.value}) == nil {
 			err = errors.Join(err, conn.Flush())
 		}
@@ -259,7 +260,7 @@ func (ss *sessionServer) welcome(s *session) {
 	_, _ = rand.Read(root[:]) // Read never returns an error.
 	s.flow.grant(s.frameWindow())
 	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
-		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
+		NodeId: ss.id[:], Epoch: ss.cfg.Epoch, SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
 		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
@@ -279,6 +280,10 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
 	}
 	l.onHello(h)
+	if err := ss.peers.checkEpochs(l); err != nil {
+		_ = executable.Close() // The file is read-only, and may be nil.
+		return err
+	}
 	from := driverNodeOf(h)
 	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, h, from.node == ss.id) {
 		if executable != nil {
@@ -356,6 +361,7 @@ func (ss *sessionServer) serve(s *session) {
 	if errors.Is(err, io.EOF) && s.goodbye {
 		err = nil
 	}
+	ss.loop.awaitCloseIfLeaseIsOver(s)
 	ss.output.sendFinal(s)
 	ss.sessionEnded(s, err)
 	_ = s.conn.Close() // err says why the session closed.
@@ -368,6 +374,10 @@ func (ss *sessionServer) read(s *session) error {
 	var dirty []*session
 	for { // Frames may have arrived together with Hello.
 		ss.loop.beginEvent()
+		if s.link != nil && (s.link.peerDead || ss.lease.isOverAt(ss.loop.now())) { // The connection is closed, but frames that were read before may be left.
+			ss.loop.unlock()
+			return cmp.Or(s.conn.Err(), errLeaseOver)
+		}
 		err := ss.frames(s)
 		ss.applyEffects()
 		ss.jobs.replenish(s)

@@ -38,6 +38,7 @@ type shared struct {
 	started time.Time
 	ctx     context.Context // cancelled when the node closes, which stops background work
 
+	lease        nodeLease
 	dialFailures chan id.Node // the peers to which a connection has failed, for reachabilityProber
 
 	dir       *ownership.Directory // which objects exist, and who holds them

@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/id"
 )
 
 // nodeWatcher follows the control plane's table of nodes. When a node is declared dead, it closes the links to that node, warns the
@@ -42,6 +43,7 @@ func (nw *nodeWatcher) watch(progress func()) error {
 	if err != nil {
 		return err
 	}
+	listed := make(map[id.Node]bool) // the nodes that had a record when the watch began
 	for synced := false; ; {
 		m, err := stream.Recv()
 		if err != nil {
@@ -55,8 +57,14 @@ func (nw *nodeWatcher) watch(progress func()) error {
 		for _, e := range m.GetEvents() {
 			r := e.GetRecord().GetNode()
 			dead := r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD
-			if dead {
-				nw.loop.locked(func() { nw.peers.closeLinksTo(r) })
+			var node id.Node
+			if copy(node[:], e.GetKey().GetId()); !synced {
+				listed[node] = true
+			}
+			if e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
+				nw.loop.locked(func() { nw.peers.forgetDeaths(func(other id.Node) bool { return other == node }) })
+			} else if dead || r.GetRef().GetEpoch() > 1 {
+				nw.loop.locked(func() { nw.peers.onNodeRecord(r) })
 			}
 			if dead && synced {
 				nw.loop.locked(func() { nw.warnDrivers(r) })
@@ -66,7 +74,10 @@ func (nw *nodeWatcher) watch(progress func()) error {
 		if epochEnded {
 			nw.loop.locked(func() { nw.loop.goBackground(nw.durable.claimAllOwnerless) })
 		}
-		synced = synced || m.GetSynced()
+		if !synced && m.GetSynced() {
+			synced = true
+			nw.loop.locked(func() { nw.peers.forgetDeaths(func(node id.Node) bool { return !listed[node] }) })
+		}
 	}
 }
 

@@ -219,7 +219,7 @@ func (wt *workerTable) startTool(cmd *exec.Cmd) (wait func() error, err error) {
 // closePool stops all processes and waits for them.
 func (wt *workerTable) closePool() error { return wt.pool.Close() }
 
-// lease implements Membership.Lease.
+// lease returns a function that makes the workers' lease expire d after this call.
 func (wt *workerTable) lease(d time.Duration) (renew func()) { return wt.pool.Lease(d) }
 
 // setExitNotice implements Membership.SetExitNotice.

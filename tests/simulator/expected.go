@@ -25,7 +25,6 @@ type Cause struct {
 
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
-	{"the commands of a dead node are applied", "3a", []Symptom{deadNodeWrites, deadNodeKills}, func(*history, *violation) bool { return true }},
 	{"a pickled handle has no route", "3", []Symptom{callFails, valueIsLost}, usesAPickledHandle},
 	{"a peer retries a task without telling the owner", "3", []Symptom{taskRunsTooOften}, wasRetriedByAPeer},
 	{"a kill passes through other nodes", "3", []Symptom{survivesKill}, runsAwayFromItsOwner},

@@ -78,6 +78,8 @@ func (*injector) applies(f scenario.Fault, m *machine, trigger *run) bool {
 		return n.exited == 0
 	case scenario.Pause:
 		return n.exited == 0 && !n.stopping && n.thaw == nil
+	case scenario.DeclareDead:
+		return !n.isDown() && !n.stopping
 	case scenario.Drain:
 		return !n.isDown() && !n.draining && m.number != 1
 	case scenario.CrashWorker:
@@ -106,6 +108,11 @@ func (in *injector) begin(f scenario.Fault, m *machine, trigger *run) (heal func
 		disturb(m)
 		n.pause()
 		return n.resume
+	case scenario.DeclareDead:
+		n.markLost()
+		n.pool.closed = true
+		n.pool.killAll()
+		w.servers.declareDead(n, "its machine was suspended")
 	case scenario.Cut:
 		return w.wiring.block(separate(peer)...)
 	case scenario.CutOneWay:

@@ -180,23 +180,6 @@ func (h *history) checkFailedLookup(name string, reader *run, asked time.Duratio
 	}
 }
 
-// checkDeadSender checks the commands of a node that the control plane has declared dead.
-func (h *history) checkDeadSender(sender *node, before, after *state.View) {
-	if sender.declaredDead == 0 || before.Revision() == after.Revision() {
-		return
-	}
-	for _, x := range h.works {
-		if in := x.liveIncarnation(); in != nil && !in.process.node.isDown() && h.mustRun(x) && h.isHeld(x) {
-			if was, is := actorRecord(before, x), actorRecord(after, x); isLive(was) && (!isLive(is) || was.GetIncarnation() != is.GetIncarnation()) {
-				h.report(deadNodeKills, x, nil, "%v has recorded the death of %v, which runs in %s", sender, x, in.process.name)
-				x.broken = true
-				return
-			}
-		}
-	}
-	h.report(deadNodeWrites, nil, nil, "the commands of %v have been applied", sender)
-}
-
 func actorRecord(v *state.View, x *work) *mobulav1.ActorRecord {
 	record, err := v.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: x.id[:]})
 	must(err)

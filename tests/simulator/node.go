@@ -47,6 +47,10 @@ type node struct {
 	heard, stopping, draining, lostPower bool
 	// lost is when a fault has killed the node or has let its lease expire. A node that exits without that was drained.
 	lost, declaredDead, exited time.Duration
+	// leaseEnded is when its guard has killed its workers, or when its heartbeats have given up.
+	leaseEnded time.Duration
+	// toldDead says when the control plane has told this node that an epoch is dead.
+	toldDead map[*node]time.Duration
 }
 
 // String returns the machine's name, followed by the epoch unless that is the first.
@@ -64,9 +68,16 @@ func (n *node) markLost() {
 	}
 }
 
+func (n *node) endLease() {
+	if n.markLost(); n.leaseEnded == 0 {
+		n.leaseEnded = n.machine.world.clock.Now()
+		n.machine.world.history.counts[leaseEnds]++
+	}
+}
+
 func startNode(m *machine) *node {
 	w, self := m.world, m.id()
-	n := &node{name: m.number.String(), machine: m, ref: &mobulav1.NodeRef{NodeId: self[:], Epoch: 1}}
+	n := &node{name: m.number.String(), machine: m, ref: &mobulav1.NodeRef{NodeId: self[:], Epoch: 1}, toldDead: make(map[*node]time.Duration)}
 	if m.node != nil {
 		n.ref.Epoch = m.node.ref.GetEpoch() + 1
 		n.name = fmt.Sprintf("%v.%d", m.number, n.ref.GetEpoch())
@@ -108,7 +119,7 @@ func (n *node) sendHeartbeats(ctx context.Context, log *slog.Logger) {
 	}
 	if why := sender.Run(ctx, func() { n.heard = true }); why != nil && n.exited == 0 {
 		n.machine.world.history.event("%v has lost its cluster: %v", n, why)
-		n.markLost()
+		n.endLease()
 		n.stop()
 	}
 }

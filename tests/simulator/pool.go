@@ -124,7 +124,11 @@ func (p *pool) expire() {
 		return
 	}
 	p.node.machine.world.history.event("the guard of %v kills its workers", p.node)
-	p.node.markLost()
+	p.node.endLease()
+	p.killAll()
+}
+
+func (p *pool) killAll() {
 	for _, c := range p.workers {
 		c.process.exit(withNode)
 	}

@@ -54,6 +54,9 @@ func (c *serverClient) Invoke(ctx context.Context, method string, request, reply
 		return errDisconnected
 	}
 	encoded, writes := encode(asMessage(request)), method == mobulav1.ControlPlaneService_ApplyCommands_FullMethodName
+	if writes {
+		c.servers.history.checkLease(c.node, "a command")
+	}
 	var answer []byte
 	answered := make(chan error, 1)
 	c.requests.Post(func() {
@@ -190,5 +193,9 @@ func (c clientStream) RecvMsg(m any) error {
 	}
 	next := s.arrived[0]
 	s.arrived = s.arrived[1:]
-	return asMessage(m).UnmarshalVT(next)
+	err := asMessage(m).UnmarshalVT(next)
+	if changes, ok := m.(*mobulav1.WatchRecordsResponse); ok {
+		s.client.servers.history.noteDeaths(s.client.node, changes)
+	}
+	return err
 }

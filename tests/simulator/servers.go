@@ -103,7 +103,11 @@ func (s *servers) reportExit(n *node) {
 	if s.outages > 0 || !s.wiring.connects(n.machine, nil) {
 		return
 	}
-	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "its process has died", Node: n.ref}
+	s.declareDead(n, "its process has died")
+}
+
+func (s *servers) declareDead(n *node, why string) {
+	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: why, Node: n.ref}
 	dead := &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: n.ref, Cause: cause}}
 	_, err := s.Apply(context.Background(), &mobulav1.Batch{ClientId: []byte(rand.Text()[:16]), Commands: []*mobulav1.Command{{Sequence: 1, Kind: dead}}})
 	must(err)

@@ -35,6 +35,8 @@ const (
 	wrongRecord      Symptom = "8: an actor's record does not name the node that runs it"
 	deadNodeWrites   Symptom = "9: a dead node changes a record"
 	deadNodeKills    Symptom = "9: a dead node ends a live actor"
+	deadNodeIsHeard  Symptom = "9: a node uses a link to an epoch that it knows to be dead"
+	sendsAfterLease  Symptom = "9: a node sends something after its lease has expired"
 )
 
 // Violation is a failure of an invariant.

@@ -159,8 +159,14 @@ func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Q
 		if protocol == service.ProtocolSession {
 			peer := fmt.Sprintf("%v (link %d)", l.nodes[i], number)
 			end.Framed = true
-			end.OnWrite = func(data []byte) { l.sent[i] = append(l.sent[i], data...) }
-			end.OnReceive = func(data []byte) { h.trace.frames(Messages, l.nodes[1-i].name, peer, data) }
+			end.OnWrite = func(data []byte) {
+				l.sent[i] = append(l.sent[i], data...)
+				h.checkWrite(l.nodes[i], l.nodes[1-i], data)
+			}
+			end.OnReceive = func(data []byte) {
+				h.trace.frames(Messages, l.nodes[1-i].name, peer, data)
+				h.checkReceipt(l.nodes[i], l.nodes[1-i], data)
+			}
 		}
 	}
 	go to.serve(l.ends[1], from, protocol)

@@ -131,7 +131,11 @@ const (
 	Outage      FaultKind = "server-outage" // The servers have no leader.
 )
 
-// FaultKinds lists all kinds of faults.
+// DeclareDead kills the node's workers and declares the node dead, while its own lease still runs. A node sees that after its machine was
+// suspended. Only scripted scenarios have this fault.
+const DeclareDead FaultKind = "declare-dead"
+
+// FaultKinds lists the kinds of faults that a seed can generate.
 var FaultKinds = []FaultKind{KillNode, PowerOff, Pause, Cut, CutOneWay, CutServers, Isolate, Reset, Drain, CrashWorker, CrashDriver, LoseReplies, Outage}
 
 // Fault is injected some time after an operation has begun. An operation with a body begins when its body starts.
