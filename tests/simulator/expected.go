@@ -48,7 +48,6 @@ var Causes = []*Cause{
 	},
 	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, lostAMiddleNode},
 	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
-	{"a detached placement group leaves bundles behind when its owner changes", "6", []Symptom{leftOnNode}, lostADetachedGroupOwner},
 	{
 		"an actor depends on the link to its owner", "7",
 		[]Symptom{heldActorStops, callFails, lookupFails, wrongRecord, twoIncarnations, twoWithOneName, tooManyRestarts, survivesKill, hang, leftInRecords},
@@ -196,12 +195,6 @@ func passesThroughAGroupOwner(h *history, v *violation) bool {
 		return x.group != nil && slices.ContainsFunc(h.hops(x), func(hop hop) bool {
 			return hop.to == x.group.owner() && !slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
 		})
-	})
-}
-
-func lostADetachedGroupOwner(h *history, v *violation) bool {
-	return strings.Contains(v.text, "placement groups are left") && slices.ContainsFunc(h.works, func(x *work) bool {
-		return x.op.Kind == scenario.Group && x.op.Detached && (x.owner().wasDown(v.at) || x.owner().draining)
 	})
 }
 
