@@ -24,7 +24,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		dismissed: make(chan struct{}),
 		sessions:  make(map[ownership.Session]*session),
 	}
-	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, recorder.Sender{Ref: n.nodeRef(), LeaseIsOver: n.leaseIsOver}, nodeLock{n.loop}, n.log)
+	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, senderOf(n.shared), nodeLock{n.loop}, n.log)
 	n.status = &nodeStatus{
 		shared:   n.shared,
 		reserved: make(chan struct{}, 1),

@@ -3,6 +3,8 @@ package service
 import (
 	"errors"
 	"sync/atomic"
+
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
 var errLeaseOver = errors.New("the node's lease has expired")
@@ -50,4 +52,9 @@ func (l *nodeLease) renew(until int64) bool {
 func (l *nodeLease) end() { l.until.Store(leaseOver) }
 
 // leaseIsOver reports whether the node's lease is over now.
-func (sh *shared) leaseIsOver() bool { return sh.lease.isOverAt(sh.clock()) }
+func leaseIsOver(sh *shared) bool { return sh.lease.isOverAt(sh.clock()) }
+
+// senderOf describes the node to its recorder.
+func senderOf(sh *shared) recorder.Sender {
+	return recorder.Sender{Ref: sh.nodeRef(), LeaseIsOver: func() bool { return leaseIsOver(sh) }}
+}

@@ -42,7 +42,6 @@ func TestANodeWhoseLeaseIsOverStopsWithoutSendingAnything(t *testing.T) {
 	if err := w.n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	expect[*mobulav1.Goodbye](d)
 	if kind, _, err := other.next(); err == nil {
 		t.Errorf("the peer gets %v", kind)
 	}

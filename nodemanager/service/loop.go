@@ -77,7 +77,7 @@ func (el *eventLoop) beginEvent() {
 // awaitCloseIfLeaseIsOver is called without the lock, before the end of a session is handled. If the lease is over, the end of a link or of a
 // worker is only a consequence of that. Handling it would retry work and report deaths, so it waits until the node closes.
 func (el *eventLoop) awaitCloseIfLeaseIsOver(s *session) {
-	if (s.link != nil || s.worker != nil) && el.leaseIsOver() {
+	if (s.link != nil || s.worker != nil) && leaseIsOver(el.shared) {
 		<-el.dismissed
 	}
 }

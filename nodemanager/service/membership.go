@@ -8,6 +8,7 @@ import (
 
 // Membership is the part of a node that its heartbeats and its lease concern. Its methods may be called from any goroutine, without the lock.
 type Membership struct {
+	shared  *shared
 	loop    *eventLoop
 	status  *nodeStatus
 	workers *workerTable
@@ -29,17 +30,17 @@ func (m Membership) Reserved() <-chan struct{} { return m.status.heartbeatSignal
 // RenewLease grants or renews the lease of the node and its workers, unless it is over. When it expires after d, the workers are killed even
 // if this process is paused, and the node sends nothing more to the control plane or to its peers. The caller must then close the node.
 func (m Membership) RenewLease(d time.Duration) {
-	until, renewWorkers := m.loop.clock()+int64(d), m.workers.lease(d)
-	if m.loop.lease.renew(until) {
+	until, renewWorkers := m.shared.clock()+int64(d), m.workers.lease(d)
+	if m.shared.lease.renew(until) {
 		renewWorkers()
 	}
 }
 
 // EndLease makes the node's lease expire now. The caller must then close the node, which stops its workers.
-func (m Membership) EndLease() { m.loop.lease.end() }
+func (m Membership) EndLease() { m.shared.lease.end() }
 
 // LeaseIsOver reports whether the node's lease has expired.
-func (m Membership) LeaseIsOver() bool { return m.loop.leaseIsOver() }
+func (m Membership) LeaseIsOver() bool { return leaseIsOver(m.shared) }
 
 // SetExitNotice arranges for a token to be sent to some servers if this process dies, once all its workers are gone.
 func (m Membership) SetExitNotice(token string, servers []string) {

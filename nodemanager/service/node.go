@@ -194,12 +194,12 @@ func (n *Node) Close() error {
 
 // Membership returns what the node offers to the sender of its heartbeats.
 func (n *Node) Membership() Membership {
-	return Membership{loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles}
+	return Membership{shared: n.shared, loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles}
 }
 
 // ServeNode serves a connection from another node until it closes. The node must have a Network.
 func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
-	if n.leaseIsOver() {
+	if leaseIsOver(n.shared) {
 		return errors.Join(errLeaseOver, nc.Close())
 	}
 	switch protocol {

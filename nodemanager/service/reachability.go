@@ -19,11 +19,11 @@ const (
 
 // dialPeer connects to another node, and tells reachabilityProber of a failure. It is called without the lock.
 func dialPeer(ctx context.Context, sh *shared, node id.Node, address, protocol string) (net.Conn, error) {
-	if sh.leaseIsOver() {
+	if leaseIsOver(sh) {
 		return nil, errLeaseOver
 	}
 	nc, err := sh.cfg.Network.Dial(ctx, node, address, protocol)
-	if err == nil && sh.leaseIsOver() {
+	if err == nil && leaseIsOver(sh) {
 		return nil, errors.Join(errLeaseOver, nc.Close())
 	}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {

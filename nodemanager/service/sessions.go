@@ -77,7 +77,7 @@ func (ss *sessionServer) receive(nc net.Conn, s *session) error {
 	stop := context.AfterFunc(ss.ctx, func() { conn.Fail(context.Canceled) })
 	defer stop()
 	err := ss.hello(s)
-	if r, ok := errors.AsType[*refusal](err); ok && (s.link == nil || !ss.leaseIsOver()) {
+	if r, ok := errors.AsType[*refusal](err); ok && (s.link == nil || !leaseIsOver(ss.shared)) {
 		if conn.Send(mobulav1.FrameKind_FRAME_KIND_REFUSED, &mobulav1.Refused{Error: r.value}) == nil {
 			err = errors.Join(err, conn.Flush())
 		}
