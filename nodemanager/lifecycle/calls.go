@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"iter"
 	"slices"
 	"sort"
 
@@ -39,6 +40,19 @@ func (c *calls) Waiting() int { return c.waiting + len(c.paused) }
 
 // InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
 func (c *calls) InFlight() []*Task { return c.inFlight }
+
+// Calls yields all unfinished calls.
+func (c *calls) Calls() iter.Seq[*Task] {
+	return func(yield func(*Task) bool) {
+		for _, q := range append(c.allQueues(), &queue{tasks: c.inFlight}, &queue{tasks: c.paused}) {
+			for _, t := range q.tasks[q.head:] {
+				if t != nil && t.phase != done && !yield(t) {
+					return
+				}
+			}
+		}
+	}
+}
 
 // HasQueued reports whether calls of a caller, or retried calls of any caller, wait to be sent.
 func (c *calls) HasQueued(caller Caller) bool {

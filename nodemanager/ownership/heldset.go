@@ -58,3 +58,11 @@ func (o *Object) moved(s Session, at uint32) {
 		}
 	}
 }
+
+// HeldBy returns the objects that a session holds, in no particular order. The slice is valid until the directory changes.
+func (d *Directory) HeldBy(s Session) []*Object {
+	if set := d.sessions[s]; set != nil && s != 0 {
+		return set.objects
+	}
+	return nil
+}

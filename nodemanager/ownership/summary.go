@@ -57,14 +57,14 @@ func Suspects(d *Directory, view *View, holdsMax int) (suspects []Suspect, ok bo
 			continue
 		}
 		upstream := view.Upstream(v.object)
-		s := Suspect{Object: v.object.ID.String(), Stamp: d.stamp(v.object), Upstream: view.Links[upstream]}
+		s := Suspect{Object: v.object.ID.String(), Stamp: d.Stamp(v.object), Upstream: view.Links[upstream]}
 		s.Needed = v.keeps || upstream != 0 && s.Upstream == 0 // The link of another job may lead to a named actor.
 		if v.actor != nil {
 			s.Session, s.Work = v.actor.Session, view.Work[v.actor.Session]
 		}
 		for _, held := range v.holds {
 			if !held.reached {
-				s.Holds = append(s.Holds, d.stamp(held.object))
+				s.Holds = append(s.Holds, d.Stamp(held.object))
 			}
 		}
 		s.Peers = view.peersOf(v.object)
@@ -73,8 +73,8 @@ func Suspects(d *Directory, view *View, holdsMax int) (suspects []Suspect, ok bo
 	return suspects, ok
 }
 
-// stamp returns the stamp of an object, which is new if the object has got a hold since the last call.
-func (d *Directory) stamp(o *Object) uint64 {
+// Stamp returns the stamp of an object, which is new if the object has got a hold since the last call.
+func (d *Directory) Stamp(o *Object) uint64 {
 	m := o.ensureOverflow()
 	if m.stamp == 0 {
 		d.stamps++

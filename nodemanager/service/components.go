@@ -151,7 +151,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		objects:   n.objects,
 		envs:      n.envs,
 		templates: n.templates,
-		children:  make(map[uint64][]*task),
+		children:  make(map[uint64]family),
 		paused:    make(map[*task]*time.Timer),
 	}
 	n.streams = &streamRouter{
@@ -278,6 +278,21 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		spillback: n.spillback,
 		groups:    n.groups,
 		records:   make(map[[16]byte]*mobulav1.DetachedGroup),
+	}
+	n.orphans = &orphanage{
+		shared:    n.shared,
+		loop:      n.loop,
+		tasks:     n.tasks,
+		actors:    n.actors,
+		remote:    n.remote,
+		undecided: make(chan struct{}, 1),
+	}
+	n.orphanSearch = &orphanSearch{
+		shared:  n.shared,
+		loop:    n.loop,
+		queries: n.queries,
+		peers:   n.peers,
+		orphans: n.orphans,
 	}
 	n.reclaimer = &reclaimer{
 		shared: n.shared,

@@ -159,7 +159,7 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	slot := dp.running.slot(t.Run)
 	slot.sent, slot.lane = dp.loop.now(), lane
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
-		w.lastDispatch = dp.loop.now()
+		w.onDispatch(t, dp.loop.now())
 	}
 	dp.oom.Watch()
 	if s == nil || w.Exiting() {

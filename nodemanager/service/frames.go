@@ -160,7 +160,7 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 			r.Error = n.statusBoard.publish(s, k.State.GetRequest())
 			break
 		}
-		if !n.cycles.onQuery(s, q, r) {
+		if !n.cycles.onQuery(s, q, r) && (s.link == nil || !n.cluster.orphanQuery(s, q, r)) {
 			n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
 		}
 		return nil
@@ -190,6 +190,19 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	}
 	n.queries.reply(s, r)
 	return nil
+}
+
+// orphanQuery routes a peer's query about orphans, and reports whether the query was one.
+func (n *Node) orphanQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
+	switch call := q.GetState(); call.GetMethod() {
+	case markMethod:
+		n.orphans.onMark(s, call.GetRequest())
+	case summaryMethod:
+		n.orphanSearch.onQuery(s, q, r)
+	default:
+		return false
+	}
+	return true
 }
 
 // transferSource finds the bytes for which another node asks. If an object must first be pulled or verified, it waits for that.

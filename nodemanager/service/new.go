@@ -22,6 +22,7 @@ type clusterRoutes struct {
 	linkEnded     func(l *link, mayHaveRecords bool, err error)
 	forwardExcess func(*scheduler.Class)
 	serveBulk     func(net.Conn) error
+	orphanQuery   func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
 }
 
 // New starts a node. The caller must close it.
@@ -49,11 +50,13 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,
 		serveBulk: func(nc net.Conn) error { return transfer.Serve(nc, n.transferSource) },
 	}
+	n.cluster.orphanQuery = n.orphanQuery
 	n.cluster.start = func() {
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)
 			n.loop.goBackground(n.reachability.run)
 			n.loop.goBackground(n.detachedGroups.run)
+			n.loop.goBackground(n.orphanSearch.run)
 		} else if n.cfg.Persistent {
 			n.loop.goBackground(n.durable.claimAllOwnerless)
 		}

@@ -65,6 +65,8 @@ type Node struct {
 	spillback      *spillback
 	groups         *placementGroups
 	detachedGroups *detachedGroups
+	orphans        *orphanage
+	orphanSearch   *orphanSearch
 	reclaimer      *reclaimer
 	collector      *handleCollector
 	barrier        *commitBarrier

@@ -40,6 +40,8 @@ type extras struct {
 	keepsChildren    bool                // the task was cancelled without the tasks that it has submitted
 	cameBack         bool                // a peer has forwarded the call back to this node, which has declined it
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
+	orphan           *orphanMark         // set once the task's creator has died
+	submitter        *task               // for the constructor of an actor: the task that its parent handle named, or nil
 
 	recovery *reconstruction.Task         // shared by a task and its reconstructions; nil until a result is remote or lost
 	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
@@ -165,10 +167,11 @@ func (t *task) failure() *ownership.Value {
 	return nil
 }
 
-// joinable reports whether a repeated submission can share the task's results: all of them are still held, and none has failed.
+// joinable reports whether a repeated submission can share the task's results: all of them are still held, none has failed, and the task is
+// not being stopped.
 func (t *task) joinable() bool {
 	for o := range t.results {
-		if v := o.Value(); !o.Live() || (v != nil && v.Failed) {
+		if v := o.Value(); !o.Live() || v != nil && v.Failed || v == nil && t.Stopped() != nil {
 			return false
 		}
 	}

@@ -40,7 +40,7 @@ type taskTable struct {
 	spillback      taskForwarder
 	lineageRecords lineageRecorder
 
-	children map[uint64][]*task    // the unfinished tasks, by the handle of the task that submitted them
+	children map[uint64]family     // the unfinished tasks, by the handle of the task that submitted them
 	paused   map[*task]*time.Timer // tasks that wait before their retry
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
@@ -109,7 +109,7 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	if name := m.GetName(); len(name) > ts.limits.name || !utf8.ValidString(name) {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("a task's name of %d bytes is not UTF-8 of at most %d bytes", len(name), ts.limits.name)}
 	}
-	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m.GetSequence()) { // A stream is never shared, because its items would have to be sent again.
+	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m) { // A stream is never shared, because its items would have to be sent again.
 		return nil
 	}
 	if s.link != nil && ts.remote.declineIfOwn(s, m, tmpl.returns) {
@@ -162,7 +162,7 @@ func resetSubmit(m *mobulav1.Submit) {
 
 // joinExisting is for a task that its parent submits again in a retry. If the earlier task is joinable, the session gets its results and
 // joinExisting returns true.
-func (ts *taskTable) joinExisting(s *session, tid id.Task, tmpl *template, sequence uint64) bool {
+func (ts *taskTable) joinExisting(s *session, tid id.Task, tmpl *template, m *mobulav1.Submit) bool {
 	existing := ts.dir.Lookup(tid.Object(0))
 	if existing == nil {
 		return false
@@ -173,7 +173,10 @@ func (ts *taskTable) joinExisting(s *session, tid id.Task, tmpl *template, seque
 	}
 	for o := range t.results {
 		ts.dir.Hold(o, s.id)
-		ts.dir.Subscribe(o, s.id, sequence, false)
+		ts.dir.Subscribe(o, s.id, m.GetSequence(), false)
+	}
+	if t.mark() != nil && !t.Done() {
+		ts.adopt(t, s, m.GetParent())
 	}
 	return true
 }
@@ -205,8 +208,8 @@ func (ts *taskTable) enter(s *session, t *task, sequence uint64) error {
 	if s.link != nil {
 		s.link.take(t.tmpl)
 	}
-	if t.parent != 0 {
-		ts.children[t.parent] = append(ts.children[t.parent], t)
+	if s.worker != nil {
+		ts.linkToParent(t, s.worker)
 	}
 	return nil
 }
@@ -366,16 +369,6 @@ func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 			ts.remote.releaseLenderIfUnused(a.handle)
 		}
 		ts.dir.Drop(a.handle) // The call held the actor.
-	}
-}
-
-// unlinkFromParent removes a finished task from its parent's list. The search is short, because a parent either has few unfinished children or
-// its children finish roughly in the order of their submission.
-func (ts *taskTable) unlinkFromParent(t *task) {
-	if left := without(ts.children[t.parent], t); len(left) > 0 {
-		ts.children[t.parent] = left
-	} else {
-		delete(ts.children, t.parent)
 	}
 }
 

@@ -49,7 +49,7 @@ func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 func (ts *taskTable) cancel(t *task, force, recursive bool, predicate string) {
 	if recursive && t.Run != 0 {
 		parent := t.Run
-		for _, c := range slices.Clone(ts.children[parent]) {
+		for _, c := range slices.Clone(ts.children[parent].children) {
 			ts.cancel(c, force, true, predicate)
 		}
 	}

@@ -60,6 +60,9 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.cfg.OwnerGone() // The whole node exits, so nothing needs to be freed.
 			return
 		}
+		if s.worker != nil {
+			n.orphans.onProcessLost(s)
+		}
 		n.adopter.sessionGone(s)
 		n.answers.sessionGone(s)
 		mayHaveRecords := n.peers.mayHaveRecords(s.link)

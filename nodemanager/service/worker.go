@@ -43,7 +43,12 @@ type worker struct {
 	hosted        hostedActor // the latest actor that it has hosted, by which that actor's logs are found
 	// oomKilled says that the node killed the worker because memory was short.
 	oomKilled bool
-	lanes     []*activity.Lane // its rows in the task stream, by the numbers of its lanes; nil for a lane that has run nothing
+	// constructed is the actor of an isolated worker whose latest task was a constructor. actorKilled says that this actor was killed.
+	constructed *actor
+	actorKilled bool
+	// submitsWithoutParent says that the worker has submitted something outside its tasks.
+	submitsWithoutParent bool
+	lanes                []*activity.Lane // its rows in the task stream, by the numbers of its lanes; nil for a lane that has run nothing
 }
 
 // pid returns the process id, or 0 if the process has not started.
@@ -71,6 +76,16 @@ func (w *worker) onSessionOpened(s *session, h *mobulav1.Hello) {
 func (w *worker) onSessionClosed(err error) {
 	w.session, w.overflowed = nil, errors.Is(err, wire.ErrSlowPeer)
 }
+
+// onDispatch notes that the worker gets a function task or a constructor.
+func (w *worker) onDispatch(t *task, now int64) {
+	if w.lastDispatch = now; w.isolated {
+		w.constructed, w.actorKilled = t.actor(), false
+	}
+}
+
+// noteActorKilled notes that the actor of an isolated worker was killed, although the process may still send frames.
+func (w *worker) noteActorKilled() { w.actorKilled = w.isolated }
 
 // noteKilled records why the worker was killed. The first reason is kept.
 func (w *worker) noteKilled(why string) {

@@ -1,0 +1,210 @@
+package service
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/orphan"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+const (
+	// summaryMethod is the method of the StateCall that asks a node for an orphan.Summary. Its request is a summaryRequest. Both are JSON.
+	summaryMethod = "SummarizeOrphans1"
+	// summaryTimeout is how long a search waits for a node. A node that does not answer keeps all that it may use.
+	summaryTimeout = 5 * time.Second
+	// suspectsInSummary limits a summary and the seeds of a request. Each suspect takes about 200 bytes of a frame of 1 MiB.
+	suspectsInSummary = 3000
+	// searchRoundsMax limits the rounds of one search. A round is repeated if it has found new questions for a node that had answered.
+	searchRoundsMax = 6
+)
+
+// summaryRequest asks a node for its summary.
+type summaryRequest struct {
+	// Path has the nodes to which the request is passed on, in order. The last of them answers. If it is empty, the receiver answers.
+	Path []orphan.Peer `json:"path,omitempty"`
+	// Seeds has the ids of the objects at which the node starts.
+	Seeds []string `json:"seeds,omitempty"`
+}
+
+// orphanSearch asks other nodes whether they can reach the orphans of this node. It asks only the nodes that hold or run what the orphans
+// lead to, and uses only links that are open. So it needs neither the driver nor the control plane.
+//
+// Only onQuery and summarize need the lock.
+type orphanSearch struct {
+	*shared
+	loop    *eventLoop
+	queries *queryServer
+	peers   *peerLinks
+	orphans *orphanage
+}
+
+// inquiry is what one search has learned about the nodes that have a say.
+type inquiry struct {
+	paths  map[orphan.Peer][]orphan.Peer
+	seeds  map[orphan.Peer]map[string]bool
+	silent map[orphan.Peer]bool // the nodes that have failed to answer
+}
+
+// run searches whenever a sweep has questions, until the node closes.
+func (sr *orphanSearch) run() {
+	for {
+		select {
+		case <-sr.ctx.Done():
+			return
+		case <-sr.orphans.questions():
+			sr.search()
+		}
+	}
+}
+
+func (sr *orphanSearch) search() {
+	self := orphan.Peer(sr.id.String())
+	in := &inquiry{paths: map[orphan.Peer][]orphan.Peer{self: nil}, seeds: make(map[orphan.Peer]map[string]bool), silent: make(map[orphan.Peer]bool)}
+	var previous orphan.Round
+	for range searchRoundsMax {
+		round, complete := sr.collect(in, self)
+		verdict := orphan.Decide(round, round, self) // If this finds nothing, a second round finds nothing either.
+		if verdict.FindsAny() {
+			verdict = orphan.Decide(previous, round, self)
+			complete = complete && previous != nil && verdict.FindsAny()
+		}
+		stopped := false
+		sr.loop.locked(func() { stopped = sr.loop.closing() || sr.orphans.applyVerdict(verdict) })
+		if stopped || complete {
+			return
+		}
+		previous = round
+	}
+}
+
+// collect asks this node, and then each node that an answer names. complete says that every node has been asked about all its objects.
+func (sr *orphanSearch) collect(in *inquiry, self orphan.Peer) (round orphan.Round, complete bool) {
+	round, complete = make(orphan.Round), true
+	asked := map[orphan.Peer]bool{self: true}
+	for nodes := []orphan.Peer{self}; len(nodes) > 0; {
+		summaries, errs := make([]orphan.Summary, len(nodes)), make([]error, len(nodes))
+		var asking sync.WaitGroup
+		for i, node := range nodes {
+			seeds := slices.Sorted(maps.Keys(in.seeds[node]))
+			request := summaryRequest{Path: in.paths[node], Seeds: seeds[:min(len(seeds), suspectsInSummary)]}
+			asking.Go(func() { summaries[i], errs[i] = sr.ask(sr.ctx, request) })
+		}
+		asking.Wait()
+		var next []orphan.Peer
+		for i, node := range nodes {
+			if in.silent[node] = errs[i] != nil; in.silent[node] {
+				continue
+			}
+			round[node] = summaries[i]
+			questions := summaries[i].Questions()
+			for _, peer := range slices.Sorted(maps.Keys(questions)) {
+				if isNew := in.add(node, peer, questions[peer]); !asked[peer] && !in.silent[peer] {
+					asked[peer], next = true, append(next, peer)
+				} else if isNew && !slices.Contains(next, peer) {
+					complete = false
+				}
+			}
+		}
+		nodes = next
+	}
+	return round, complete
+}
+
+// add notes the questions that a node has for its peer, and reports whether any of them is new.
+func (in *inquiry) add(node, peer orphan.Peer, objects []string) bool {
+	if _, known := in.paths[peer]; !known {
+		in.paths[peer] = append(slices.Clone(in.paths[node]), peer)
+	}
+	if in.seeds[peer] == nil {
+		in.seeds[peer] = make(map[string]bool)
+	}
+	before := len(in.seeds[peer])
+	for _, object := range objects {
+		in.seeds[peer][object] = true
+	}
+	return len(in.seeds[peer]) > before
+}
+
+// ask returns the summary of the node at the end of a request's path.
+func (sr *orphanSearch) ask(ctx context.Context, request summaryRequest) (summary orphan.Summary, err error) {
+	if len(request.Path) == 0 {
+		sr.loop.locked(func() { summary = sr.summarize(request.Seeds) })
+		return summary, nil
+	}
+	l := sr.linkTo(request.Path[0])
+	if l == nil {
+		return summary, fmt.Errorf("there is no link to node %s", request.Path[0])
+	}
+	request.Path = request.Path[1:]
+	encoded, err := json.Marshal(request)
+	if err == nil {
+		encoded, err = callPeer(ctx, sr.peers, l, summaryMethod, encoded)
+	}
+	if err == nil {
+		err = json.Unmarshal(encoded, &summary)
+	}
+	if slices.Contains(summary.Suspects, nil) {
+		return orphan.Summary{}, errors.New("the summary has an empty suspect")
+	}
+	return summary, err
+}
+
+// callPeer sends a StateCall over a link, and waits for the response for at most summaryTimeout. The caller must not hold the lock.
+func callPeer(ctx context.Context, peers *peerLinks, l *link, method string, request []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, summaryTimeout)
+	defer cancel()
+	reply, err := peers.ask(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}}})
+	if e := reply.GetError(); e != nil {
+		return nil, errors.New(e.GetMessage())
+	}
+	return reply.GetState(), err
+}
+
+// linkTo returns the newest open link of any job to a node, or nil.
+func (sr *orphanSearch) linkTo(peer orphan.Peer) (l *link) {
+	node, err := id.Parse[id.Node](string(peer))
+	sr.loop.lock()
+	defer sr.loop.unlock()
+	for _, s := range sr.loop.allSessions() {
+		if err == nil && s.link != nil && s.link.node == node && s.link.session == s && (l == nil || s.id > l.session.id) {
+			l = s.link
+		}
+	}
+	return l
+}
+
+func (sr *orphanSearch) summarize(ids []string) orphan.Summary {
+	var seeds []*ownership.Object
+	for _, text := range ids {
+		decoded, _ := hex.DecodeString(text) // An invalid id has the wrong length.
+		if oid, err := id.ObjectFromBytes(decoded); err == nil && sr.dir.Lookup(oid) != nil {
+			seeds = append(seeds, sr.dir.Lookup(oid))
+		}
+	}
+	return sr.orphans.graph(seeds).Summarize(seeds, suspectsInSummary)
+}
+
+// onQuery answers a peer's request for a summary later.
+func (sr *orphanSearch) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) {
+	sr.queries.answerLater(s, q, r, func(ctx context.Context) error {
+		var request summaryRequest
+		if err := json.Unmarshal(q.GetState().GetRequest(), &request); err != nil {
+			return err
+		}
+		summary, err := sr.ask(ctx, request)
+		if err == nil {
+			r.State, err = json.Marshal(summary)
+		}
+		return err
+	})
+}

@@ -1,0 +1,53 @@
+package service
+
+import (
+	"iter"
+	"maps"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// family has the unfinished tasks that one run of a task has submitted. It outlasts that run.
+type family struct {
+	parent   *task
+	worker   *worker // where the parent ran
+	children []*task
+}
+
+// linkToParent enters a task that a worker has submitted into the family of its parent.
+func (ts *taskTable) linkToParent(t *task, w *worker) {
+	if t.parent == 0 {
+		w.submitsWithoutParent = true
+		return
+	}
+	parent := ts.running.get(t.parent)
+	ts.children[t.parent] = family{parent: parent, worker: w, children: append(ts.children[t.parent].children, t)}
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR { // The actor outlasts its constructor.
+		t.extend().submitter = parent
+	}
+}
+
+// unlinkFromParent removes a finished task from its family. The search is short, because a parent either has few unfinished children or
+// its children finish roughly in the order of their submission.
+func (ts *taskTable) unlinkFromParent(t *task) {
+	f := ts.children[t.parent]
+	if f.children = without(f.children, t); len(f.children) > 0 {
+		ts.children[t.parent] = f
+	} else {
+		delete(ts.children, t.parent)
+	}
+}
+
+// families yields the families by the handles of their parents, in no particular order.
+func (ts *taskTable) families() iter.Seq2[uint64, family] { return maps.All(ts.children) }
+
+// forgetFamily forgets the children of a dead parent, which may be stopped in any order.
+func (ts *taskTable) forgetFamily(handle uint64) { delete(ts.children, handle) }
+
+// adopt makes an orphan the child of the retry that has joined it. handle is the parent that the retry's session has named.
+func (ts *taskTable) adopt(t *task, s *session, handle uint64) {
+	t.setMark(nil)
+	if t.parent = ts.parentOf(s, handle); t.parent != 0 {
+		ts.linkToParent(t, s.worker)
+	}
+}
