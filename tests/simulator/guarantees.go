@@ -87,6 +87,8 @@ func (h *history) reasonToStop(x *work) string {
 	switch {
 	case x.stopped != 0:
 		return "the program has stopped it"
+	case x.abandoned != "":
+		return x.abandoned
 	case x.op.Kind == scenario.Call: // A call to a surviving actor is never cancelled.
 		return ""
 	case x.job.exited != 0 && !x.outlivesDriver:

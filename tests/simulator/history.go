@@ -47,6 +47,7 @@ const quietTime = 2 * time.Second
 // event notes that something has happened, and adds it to the trace.
 func (h *history) event(format string, args ...any) {
 	h.active = h.clock.Now()
+	h.abandonOrphans()
 	h.trace.add(Events, format, args...)
 }
 
@@ -90,6 +91,8 @@ type work struct {
 	unresolved   bool    // that handle was a get-if-exists without an answer
 	pickled      bool    // the caller has got the handle from outside the cluster
 	args         []*work // what is passed as a value
+	passed       []*work // what is held inside its arguments
+	contains     []*work // what is held inside its value or its items
 
 	runs []*run
 	// received lists the processes that were told to run it, whether or not they have started it.
@@ -100,6 +103,8 @@ type work struct {
 	stopped      time.Duration // when the program cancelled it, removed it or killed it for good
 	kills        int           // the kills that allow a restart
 	incarnations []*incarnation
+	failed       bool   // its submitter has got an error for it
+	abandoned    string // why it may be stopped as an orphan
 	// broken says that a violation has already reported the loss of this actor. The errors of its calls are only consequences.
 	broken bool
 }

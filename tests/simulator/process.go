@@ -146,6 +146,9 @@ func (p *process) onResult(m *mobulav1.Result) {
 			p.release(oid)
 		}
 	}
+	if x := p.world.history.byID[oid.Task()]; m.GetSequence() > 0 && isError(m.GetValue()) {
+		x.failed = true
+	}
 	// An error is judged even if no script reads it.
 	if x := p.world.history.byID[oid.Task()]; m.GetSequence() > 0 && x.op.Kind != scenario.Actor && x.op.Items == 0 && isError(m.GetValue()) {
 		p.world.history.checkError(x, x.parent, errorvalue.Decode(m.GetValue()))

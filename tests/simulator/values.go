@@ -74,6 +74,11 @@ func (s *script) pack(x *work, item uint32, names []scenario.Var, stored bool) [
 			c.inside = append(c.inside, entry{name, r.work.number, r.held})
 			if oid := r.object(); r.held {
 				v.Refs = append(v.Refs, oid[:]...)
+				if x == s.work || x.op.Kind == scenario.Put {
+					x.contains = append(x.contains, r.work)
+				} else {
+					x.passed = append(x.passed, r.work)
+				}
 				s.bind(-name, r.work) // Another call of the actor may drop the variable while this script waits for the store.
 			}
 		}
@@ -146,6 +151,7 @@ func (p *process) drop(vars variables, name scenario.Var) {
 		}
 	}
 	p.release(r.object())
+	p.world.history.abandonOrphans()
 }
 
 func (p *process) releaseAll(vars variables) {

@@ -37,6 +37,8 @@ const (
 	deadNodeKills    Symptom = "9: a dead node ends a live actor"
 	deadNodeIsHeard  Symptom = "9: a node uses a link to an epoch that it knows to be dead"
 	sendsAfterLease  Symptom = "9: a node sends something after its lease has expired"
+	orphanRuns       Symptom = "10: an orphan runs although nobody can reach it"
+	liveWorkStops    Symptom = "10: a task is stopped although it is held or is no orphan"
 )
 
 // Violation is a failure of an invariant.

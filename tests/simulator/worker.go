@@ -50,6 +50,9 @@ func (wk *worker) onFrame(kind mobulav1.FrameKind, payload []byte) {
 		wk.process.send(mobulav1.FrameKind_FRAME_KIND_REVOKED, &mobulav1.Revoked{Lane: number, Returned: wk.takeQueue(wk.lanes[number])})
 	case mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK:
 		if a := wk.attempts[decode[mobulav1.CancelTask](payload).GetHandle()]; a != nil {
+			if a.run.process != nil {
+				wk.process.world.history.checkCancellation(a.run)
+			}
 			a.run.cancelled = true
 		}
 	case mobulav1.FrameKind_FRAME_KIND_CONSUMED:
@@ -178,10 +181,17 @@ func (wk *worker) endActor(in *incarnation) {
 	h := wk.process.world.history
 	in.ended = h.clock.Now()
 	h.event("actor %v in %s stops", in.actor, wk.process.name)
-	h.checkStop(in)
+	if h.checkStop(in); in.actor.abandoned != "" {
+		h.counts["stopped orphan"]++
+	}
 }
 
 func (wk *worker) onExit() {
+	if p := wk.process; wk.isolated && p.end == byNode {
+		for _, r := range filter(p.runs, func(r *run) bool { return r.finished == 0 && !r.cancelled }) {
+			p.world.history.checkCancellation(r)
+		}
+	}
 	for _, in := range wk.actors {
 		if in.ended == 0 {
 			wk.endActor(in)

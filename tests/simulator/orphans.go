@@ -1,0 +1,167 @@
+package simulator
+
+import (
+	"slices"
+
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+// This file says which work is an orphan, when an orphan may be stopped, and when it must be. It covers the deaths of processes, and not
+// those of nodes.
+
+// hasLostCreator reports whether the actor or the running task that has created some work was killed or has crashed. A placement group
+// also loses an actor that has exited in an orderly way.
+func (h *history) hasLostCreator(x *work) bool {
+	r := x.parent
+	if r.work == nil || x.op.Detached || x.op.Kind == scenario.Put {
+		return false
+	}
+	p := r.process
+	died := p.end == crashed || p.killed || p.end == byNode
+	if in := r.incarnation; in != nil {
+		return died && (in.ended == 0 || in.ended == p.exited) || in.ended != 0 && (x.op.Kind == scenario.Group || in.actor.kills > 0 || in.actor.abandoned != "")
+	}
+	return died && r.finished == 0 || r.work.abandoned != ""
+}
+
+// isUnfinished reports whether a task or a call has still to return, or an actor may still run.
+func (x *work) isUnfinished() bool {
+	if x.op.Kind == scenario.Actor {
+		return x.liveIncarnation() != nil || len(x.runs) == 0 && x.stopped == 0
+	}
+	return x.op.HasBody() && (slices.ContainsFunc(x.runs, (*run).isRunning) || len(x.runs) == 0 && x.stopped == 0 && !x.failed)
+}
+
+// subject returns the actor or the task whose script a run is. It returns nil for a driver.
+func (r *run) subject() *work {
+	if r.incarnation != nil {
+		return r.incarnation.actor
+	}
+	return r.work
+}
+
+// reachable returns the work that the drivers lead to, and the unfinished work that passes a test.
+func (h *history) reachable(isRoot func(*work) bool) map[*work]bool {
+	keeps := make(map[*work][]*work) // The key nil stands for the drivers.
+	for _, p := range filter(h.processes, func(p *process) bool { return p.exited == 0 }) {
+		for _, r := range p.runs {
+			if r.isRunning() {
+				keeps[r.subject()] = append(keeps[r.subject()], r.vars.held()...)
+			}
+			if in := r.incarnation; in != nil && in.ended == 0 {
+				keeps[in.actor] = append(keeps[in.actor], in.state.held()...)
+			}
+		}
+	}
+	for _, x := range h.works {
+		if keeps[x] = append(keeps[x], x.contains...); x.op.GetIfExists {
+			keeps[x] = append(keeps[x], h.candidates(x)...)
+		}
+		if !x.isUnfinished() {
+			continue
+		}
+		if x.op.Kind != scenario.Actor || x.op.Retries > 0 || len(x.runs) == 0 {
+			keeps[x] = slices.Concat(keeps[x], x.args, x.passed)
+		}
+		var keeper *work
+		if x.op.Kind == scenario.Call { // A call keeps its actor, and the actor keeps the call.
+			keeps[x], keeps[x.actor] = append(keeps[x], x.actor), append(keeps[x.actor], x)
+			if in := x.parent.incarnation; in != nil && in.ended == 0 && !isRoot(in.actor) {
+				keeper = in.actor
+			}
+		}
+		if isRoot(x) {
+			keeps[keeper] = append(keeps[keeper], x)
+		}
+	}
+	reached := make(map[*work]bool)
+	for next := keeps[nil]; len(next) > 0; next = next[1:] {
+		if x := next[0]; !reached[x] {
+			reached[x], next = true, append(next, keeps[x]...)
+		}
+	}
+	return reached
+}
+
+// held returns the work on which some variables have a hold, in no particular order.
+func (vars variables) held() (works []*work) {
+	for _, r := range vars {
+		if r.held {
+			works = append(works, r.work)
+		}
+	}
+	return works
+}
+
+// abandonOrphans notes the orphans that a node may stop now. The permission lasts, because the stop takes time.
+func (h *history) abandonOrphans() {
+	var reached map[*work]bool
+	for _, x := range h.works {
+		if x.abandoned != "" || x.op.Kind == scenario.Call || !h.hasLostCreator(x) {
+			continue
+		}
+		if reached == nil {
+			reached = h.reachable(func(x *work) bool { return !h.hasLostCreator(x) })
+		}
+		switch {
+		case x.op.Kind == scenario.Group:
+			inUse := func(member *work) bool { return member.group == x && len(member.runs) > 0 && member.isUnfinished() }
+			x.abandoned = when(!slices.ContainsFunc(h.works, inUse), "it is an orphaned group without work")
+		case !reached[x]:
+			x.abandoned = "it is an orphan that nobody can reach"
+		case x.op.Name != "":
+			wantsName := func(other *work) bool {
+				return other != x && other.job == x.job && !other.op.GetIfExists && len(other.runs) == 0 && !other.failed
+			}
+			x.abandoned = when(slices.ContainsFunc(h.named(x.op.Name), wantsName), "it is an orphan whose name another actor takes")
+		}
+	}
+}
+
+// mustStopOrphan reports whether the nodes can tell that some work is an orphan, and what it holds.
+func (h *history) mustStopOrphan(x *work) bool {
+	r := x.parent
+	if !h.hasLostCreator(x) || r.process.node.isDown() {
+		return false
+	}
+	if in := r.incarnation; in != nil {
+		return in.ended != 0 && (r.process.end == crashed && in.ended == r.process.exited || in.killed || in.actor.stopped != 0 && in.actor.stopped <= in.ended)
+	}
+	return r.process.exited != 0 && r.finished == 0 && !r.cancelled && !r.work.isUnfinished() // A retry may join the task.
+}
+
+// orphans finds the orphans that run although nobody can reach them. A lost node or connection may hide an orphan's holders.
+func (w *world) orphans(fail failure) {
+	h := w.history
+	if len(h.partitions) > 0 || slices.ContainsFunc(h.nodes, (*node).isDown) {
+		return
+	}
+	reached := h.reachable(func(x *work) bool { return !h.mustStopOrphan(x) })
+	for _, x := range h.works { // A node cannot tell which work in a process holds a ref, unless an actor has the process to itself.
+		if !x.isUnfinished() || x.op.Kind == scenario.Call || x.op.Kind == scenario.Actor && x.op.Isolated || reached[x] {
+			continue
+		}
+		for held := range h.reachable(func(root *work) bool { return root == x }) {
+			reached[held] = reached[held] || held != x || h.isHeld(x)
+		}
+	}
+	for _, x := range h.works {
+		if len(x.runs) > 0 && x.op.Kind != scenario.Call && x.isUnfinished() && h.mustStopOrphan(x) && !reached[x] {
+			fail(orphanRuns, x, nil, "%v still runs", x.runs[len(x.runs)-1])
+		}
+	}
+}
+
+// checkCancellation checks that a node may stop a task that runs, if the task's creator has died. A task that was created by a task that has
+// returned is no orphan, and neither is anything that a live process has created.
+func (h *history) checkCancellation(r *run) {
+	x := r.work
+	if x.op.Kind != scenario.Task || x.op.Items > 0 || x.parent.work == nil || x.parent.process.exited == 0 || x.parent.process.end == withNode {
+		return
+	}
+	if x.abandoned != "" {
+		h.counts["stopped orphan"]++
+	} else if h.reasonToStop(x) == "" && x.job.exited == 0 && len(h.partitions) == 0 && !slices.ContainsFunc(h.nodes, (*node).isDown) {
+		h.report(liveWorkStops, x, r, "%v is stopped", r)
+	}
+}

@@ -1,0 +1,161 @@
+package simulator
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+type (
+	op   = scenario.Op
+	ops  = []scenario.Op
+	vars = []scenario.Var
+)
+
+// orphanCase is a driver on node 1 whose work loses its creator. The process that runs the operation 1 crashes after a second.
+type orphanCase struct {
+	script ops
+	// want has the beginnings of events that must happen, in this order, before the cluster is at rest. No event in never may happen until then.
+	want, never []string
+}
+
+func endless(id scenario.Var) ops {
+	return ops{{ID: id, Kind: scenario.Sleep, Duration: scenario.Forever}}
+}
+
+func pause(id scenario.Var, d time.Duration) op { return op{ID: id, Kind: scenario.Sleep, Duration: d} }
+
+func get(id, target scenario.Var) op { return op{ID: id, Kind: scenario.Get, Target: target} }
+
+// isolated returns an actor with a process of its own.
+func isolated(id scenario.Var, on scenario.Node, body ...op) op {
+	return op{ID: id, Kind: scenario.Actor, On: on, Isolated: true, Body: body}
+}
+
+func endlessTask(id scenario.Var, on scenario.Node) op {
+	return op{ID: id, Kind: scenario.Task, On: on, Isolated: true, Body: endless(id + 100)}
+}
+
+func endlessCall(id, actor scenario.Var) op {
+	return op{ID: id, Kind: scenario.Call, Target: actor, Body: endless(id + 100)}
+}
+
+// give returns a call that makes an actor keep a ref.
+func give(id, actor, ref scenario.Var) op {
+	return op{ID: id, Kind: scenario.Call, Target: actor, Refs: vars{ref}, Body: ops{{ID: id + 100, Kind: scenario.Keep, Target: ref}}}
+}
+
+func with(o op, change func(*op)) op {
+	change(&o)
+	return o
+}
+
+var orphanCases = map[string]orphanCase{
+	"the tasks of a crashed actor stop on every node": {
+		script: ops{isolated(1, 2, endlessTask(2, 2), endlessTask(3, 3), with(endlessTask(4, 4), func(o *op) { o.Isolated = false }))},
+	},
+	"a pooled worker crashes in a later task": {
+		script: ops{
+			{ID: 2, Kind: scenario.Task, On: 2, Body: ops{endlessTask(3, 3)}}, get(4, 2),
+			{ID: 1, Kind: scenario.Task, On: 2, Body: append(ops{endlessTask(5, 4)}, endless(6)...)},
+		},
+		want: []string{"w1@n4 exits"}, never: []string{"w1@n3 exits"},
+	},
+	"the calls of the dead process are on another node": {
+		script: ops{isolated(1, 2, isolated(2, 3), endlessCall(3, 2), endlessCall(4, 2))},
+		want:   []string{"actor v2 in w1@n3 stops"},
+	},
+	"the dead process has called the orphan from a third node": {
+		script: ops{isolated(1, 2, isolated(2, 3), with(isolated(3, 4, endlessCall(4, 2)), func(o *op) { o.Refs = vars{2} }), endlessCall(5, 3))},
+		want:   []string{"actor v2 in w1@n3 stops"},
+	},
+	"busy orphans hold each other": {
+		script: ops{isolated(1, 2, isolated(2, 3), isolated(3, 4), give(4, 2, 3), give(5, 3, 2), endlessCall(6, 2), endlessCall(7, 3))},
+		want:   []string{"actor v2 in w1@n3 stops"},
+	},
+	"an orphan that holds itself has outlived the handle of its owner": {
+		script: ops{isolated(1, 2, isolated(2, 3), op{ID: 3, Kind: scenario.Keep, Target: 2}, op{
+			ID: 4, Kind: scenario.Call, Target: 2, Refs: vars{2}, Body: ops{endlessCall(5, 2)},
+		})},
+		want: []string{"actor v2 in w1@n3 stops"},
+	},
+	"stopping an orphan orphans its own work": {
+		script: ops{isolated(1, 2, isolated(2, 3, op{ID: 3, Kind: scenario.Task, On: 4, Body: append(ops{endlessTask(4, 5)}, endless(5)...)}), endlessCall(6, 2))},
+		want:   []string{"actor v2 in w1@n3 stops", "w1@n5 exits"},
+	},
+	"an orphan stops when its last holder lets go": {
+		script: ops{
+			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), give(4, 2, 3), endlessCall(5, 3)), func(o *op) { o.Refs = vars{2} }),
+			pause(6, 30*time.Second), {ID: 7, Kind: scenario.Call, Target: 2, Body: ops{{ID: 8, Kind: scenario.Drop, Target: 3}}},
+		},
+		want: []string{"v7 in w1@n4 starts", "actor v3 in w1@n3 stops"},
+	},
+	"a process on the node that runs an orphan holds it": {
+		script: ops{
+			isolated(2, 3), with(isolated(1, 2, isolated(3, 3), endlessTask(4, 3), give(5, 2, 3), give(6, 2, 4), endlessCall(7, 3)), func(o *op) { o.Refs = vars{2} }),
+			pause(8, 30*time.Second),
+		},
+		never: []string{"actor v3 in", "w2@n3 exits", "w3@n3 exits"},
+	},
+	"the result of a call keeps the orphan that runs the call": {
+		script: ops{
+			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), endlessCall(4, 3), give(5, 2, 4)), func(o *op) { o.Refs = vars{2} }), pause(6, 30*time.Second),
+		},
+		never: []string{"actor v3 in"},
+	},
+	"a call to a surviving actor keeps running, and keeps its arguments": {
+		script: ops{
+			isolated(2, 4), with(isolated(1, 2, isolated(3, 3), endlessCall(4, 3), endlessCall(5, 2), give(6, 2, 3)), func(o *op) { o.Refs = vars{2} }),
+			pause(7, 30*time.Second),
+		},
+		never: []string{"actor v3 in", "actor v2 in"},
+	},
+	"a detached actor is no orphan": {
+		script: ops{isolated(1, 2, with(isolated(2, 3), func(o *op) { o.Detached, o.Name = true, "kept" }), endlessCall(3, 2)), pause(4, 30*time.Second)},
+		never:  []string{"actor v2 in"},
+	},
+}
+
+func TestOrphans(t *testing.T) {
+	t.Parallel()
+	for name, c := range orphanCases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRunner(t)
+			for seed := range uint64(5) {
+				outcome, trace := r.run(&scenario.Scenario{
+					Seed: seed + 1, Nodes: 5, Jobs: []scenario.Job{{Node: 1, Script: append(c.script[:len(c.script):len(c.script)], op{ID: 99, Kind: scenario.Settle})}},
+					Faults: []scenario.Fault{{Kind: scenario.CrashWorker, Trigger: 1, Run: 1, Delay: time.Second, Node: scenario.Here, Peer: 1}},
+				}, Events)
+				if problem := c.check(outcome, trace); problem != "" {
+					t.Fatalf("seed %d: %s\n%s", seed+1, problem, trace)
+				}
+			}
+		})
+	}
+}
+
+func (c orphanCase) check(outcome Outcome, trace string) (problem string) {
+	if len(outcome.Violations) > 0 {
+		return "invariant " + string(outcome.Violations[0].Symptom)
+	}
+	trace, _, _ = strings.Cut(trace, "the cluster is at rest")
+	for _, event := range c.never {
+		if strings.Contains(trace, "  "+event) {
+			return "this must not happen: " + event
+		}
+	}
+	_, rest, _ := strings.Cut(trace, "FAULT")
+	for _, event := range c.want {
+		var found bool
+		if _, rest, found = strings.Cut(rest, "  "+event); !found {
+			return "this must happen: " + event
+		}
+	}
+	if len(c.never) == 0 && outcome.Counts["stopped orphan"] == 0 {
+		return "no orphan has stopped"
+	}
+	return ""
+}
