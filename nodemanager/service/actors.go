@@ -81,9 +81,12 @@ type ownerWaiter interface {
 	afterOwnerIsGone(a *actor, record func()) bool
 }
 
-// holderFinder finds an actor of another node that has a name for which a new actor has asked.
+// holderFinder deals with the actor that has a name for which a new actor has asked. Both methods call then under the lock.
 type holderFinder interface {
+	// findHolder finds such an actor on another node.
 	findHolder(j *job, q *mobulav1.GetActor, then func())
+	// replaceOrphan kills such an actor if it is an orphan of the job.
+	replaceOrphan(j *job, holder id.Actor, then func(replaced bool))
 }
 
 // all yields every entry, including aliases, in no particular order.

@@ -46,33 +46,50 @@ func (ab *actorTable) claimName(a *actor) {
 	ab.claim(a, late, false)
 }
 
-// claim sends one claim for a name. If the name's holder is on another node, this node first gets a handle of it. If the holder is dead or
-// about to die, claim tries again after nameRetry. searched says that an earlier claim has looked for a holder.
+// claim sends one claim for a name. If an orphan of the job has the name, claim kills the orphan and tries again. searched says that an earlier
+// claim has looked for a holder.
 func (ab *actorTable) claim(a *actor, late *time.Timer, searched bool) {
 	ab.recordCreation(a, func(r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
-		decide := func() bool {
-			if !ab.lifecycle.NameDecided(&a.Actor, ab.claimResult(a, r, failed), ab.loop.now()) {
-				return false
-			}
-			late.Stop()
-			ab.loop.applyLifecycleEffects()
-			return true
-		}
-		if decide() {
+		holder, err := id.FromBytes[id.Actor](r.GetActorId())
+		if err != nil || r.GetCode() != mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS || holder == a.id || a.creation.Done() || a.creation.mark() != nil {
+			ab.onClaimAnswered(a, r, failed, late, searched)
 			return
 		}
-		if ab.cfg.Network == nil || len(r.GetActorId()) != id.TaskSize {
-			ab.claimAgain(a, late, searched)
-			return
-		}
-		if !searched { // The holder's node may be lost, and then the search takes longer than a claim.
-			late.Reset(ab.limits.claim + lookupTimeout(ab.shared))
-		}
-		ab.resolver.findHolder(a.job, &mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
-			if !decide() {
-				ab.claimAgain(a, late, true)
+		ab.resolver.replaceOrphan(a.job, holder, func(replaced bool) {
+			if replaced {
+				ab.claimAgain(a, late, searched)
+			} else {
+				ab.onClaimAnswered(a, r, failed, late, searched)
 			}
 		})
+	})
+}
+
+// onClaimAnswered handles the answer to a claim. If the name's holder is on another node, this node first gets a handle of it. If the holder
+// is dead or about to die, the name is claimed again after nameRetry.
+func (ab *actorTable) onClaimAnswered(a *actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue, late *time.Timer, searched bool) {
+	decide := func() bool {
+		if !ab.lifecycle.NameDecided(&a.Actor, ab.claimResult(a, r, failed), ab.loop.now()) {
+			return false
+		}
+		late.Stop()
+		ab.loop.applyLifecycleEffects()
+		return true
+	}
+	if decide() {
+		return
+	}
+	if ab.cfg.Network == nil || len(r.GetActorId()) != id.TaskSize {
+		ab.claimAgain(a, late, searched)
+		return
+	}
+	if !searched { // The holder's node may be lost, and then the search takes longer than a claim.
+		late.Reset(ab.limits.claim + lookupTimeout(ab.shared))
+	}
+	ab.resolver.findHolder(a.job, &mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
+		if !decide() {
+			ab.claimAgain(a, late, true)
+		}
 	})
 }
 

@@ -332,6 +332,16 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote:       n.remote,
 		remoteActors: n.remoteActors,
 	}
+	n.names = &nameReclaimer{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		queries:  n.queries,
+		actors:   n.actors,
+		peers:    n.peers,
+		orphans:  n.orphans,
+		resolver: n.resolver,
+	}
 	n.fencer = &fencer{
 		shared:   n.shared,
 		loop:     n.loop,
@@ -578,7 +588,7 @@ func (n *Node) wireUpward() {
 	n.actors.lineageRecords = n.lineageRecords
 	n.actors.durable = n.durable
 	n.actors.fencer = n.fencer
-	n.actors.resolver = n.resolver
+	n.actors.resolver = n.names
 	n.peers.spillback = n.spillback
 	n.peers.sessions = n.sessions
 	n.locations.remote = n.remote

@@ -199,6 +199,8 @@ func (n *Node) orphanQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) boo
 		n.orphans.onMark(s, call.GetRequest())
 	case summaryMethod:
 		n.orphanSearch.onQuery(s, q, r)
+	case replaceMethod:
+		n.names.onQuery(s, q, r)
 	default:
 		return false
 	}

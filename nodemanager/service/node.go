@@ -72,6 +72,7 @@ type Node struct {
 	barrier        *commitBarrier
 	lineageRecords *lineageRecords
 	resolver       *actorResolver
+	names          *nameReclaimer
 	fencer         *fencer
 	ownerTransfers *ownerTransfers
 	reborrower     *reborrower

@@ -44,8 +44,16 @@ func endlessCall(id, actor scenario.Var) op {
 
 // give returns a call that makes an actor keep a ref.
 func give(id, actor, ref scenario.Var) op {
-	return op{ID: id, Kind: scenario.Call, Target: actor, Refs: vars{ref}, Body: ops{{ID: id + 100, Kind: scenario.Keep, Target: ref}}}
+	return op{ID: id, Kind: scenario.Call, Target: actor, Refs: vars{ref}, Body: ops{keep(id+100, ref)}}
 }
+
+func keep(id, ref scenario.Var) op { return op{ID: id, Kind: scenario.Keep, Target: ref} }
+
+func named(id scenario.Var, on scenario.Node) op {
+	return with(isolated(id, on), func(o *op) { o.Name = "child" })
+}
+
+func restarts(o *op) { o.Retries = 1 }
 
 func with(o op, change func(*op)) op {
 	change(&o)
@@ -76,7 +84,7 @@ var orphanCases = map[string]orphanCase{
 		want:   []string{"actor v2 in w1@n3 stops"},
 	},
 	"an orphan that holds itself has outlived the handle of its owner": {
-		script: ops{isolated(1, 2, isolated(2, 3), op{ID: 3, Kind: scenario.Keep, Target: 2}, op{
+		script: ops{isolated(1, 2, isolated(2, 3), keep(3, 2), op{
 			ID: 4, Kind: scenario.Call, Target: 2, Refs: vars{2}, Body: ops{endlessCall(5, 2)},
 		})},
 		want: []string{"actor v2 in w1@n3 stops"},
@@ -111,6 +119,38 @@ var orphanCases = map[string]orphanCase{
 			pause(7, 30*time.Second),
 		},
 		never: []string{"actor v3 in", "actor v2 in"},
+	},
+	"a restarted parent takes the name of a child that the driver holds": {
+		script: ops{
+			with(isolated(1, 2, named(2, 3), keep(3, 2)), restarts), pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"},
+			pause(6, 10*time.Second),
+		},
+		want: []string{"v2b in w2@n3 starts"},
+	},
+	"a restarted parent takes the name of a child that only the child's node holds": {
+		script: ops{
+			with(isolated(1, 2, named(2, 1), keep(3, 2)), restarts), pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"},
+			pause(6, 10*time.Second),
+		},
+		want: []string{"v2b in w2@n1 starts"},
+	},
+	"another node takes the name of an orphan": {
+		script: ops{
+			isolated(1, 2, named(2, 3), keep(3, 2)), pause(4, time.Second/2), {ID: 5, Kind: scenario.Lookup, Name: "child"},
+			pause(6, time.Second), named(7, 4), pause(8, time.Second),
+		},
+		want: []string{"v7 in w1@n4 starts"},
+	},
+	"get-if-exists returns an orphan": {
+		script: ops{
+			with(isolated(1, 2, with(named(2, 3), func(o *op) { o.GetIfExists = true }), keep(3, 2)), restarts), pause(4, time.Second/2),
+			{ID: 5, Kind: scenario.Lookup, Name: "child"}, pause(6, 30*time.Second),
+		},
+		never: []string{"actor v2 in", "v2b in"},
+	},
+	"the name of a live creator's child stays taken": {
+		script: ops{isolated(2, 2, named(3, 3), keep(4, 3)), pause(5, time.Second), named(6, 4), pause(7, 30*time.Second)},
+		never:  []string{"actor v3 in", "v6 in"},
 	},
 	"a detached actor is no orphan": {
 		script: ops{isolated(1, 2, with(isolated(2, 3), func(o *op) { o.Detached, o.Name = true, "kept" }), endlessCall(3, 2)), pause(4, 30*time.Second)},

@@ -1,0 +1,113 @@
+package service
+
+import (
+	"context"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+// replaceMethod is the method of the StateCall that asks a node to kill an orphan whose name a new actor wants. Its request is the orphan's
+// id, followed by the id of the new actor's job. Its response is one byte, which is a nameOutcome.
+const replaceMethod = "ReplaceOrphan1"
+
+// nameOutcome is a node's answer to replaceMethod.
+type nameOutcome byte
+
+const (
+	holderUnknown  nameOutcome = iota // the node does not decide about the actor
+	holderStays                       // the actor is no orphan, or belongs to another job
+	holderReplaced                    // the actor was an orphan and is dead, and the control plane has been told
+)
+
+// nameReclaimer handles a name that is taken. If an orphan of the same job has the name, the orphan is killed, even if it is held.
+//
+// The node that has marked the orphan decides. It marks an orphan before the orphan's creator restarts, so a claim never comes too early.
+type nameReclaimer struct {
+	*shared
+	loop     *eventLoop
+	recorder *recorder.Recorder
+	queries  *queryServer
+	actors   *actorTable
+	peers    *peerLinks
+	orphans  *orphanage
+	resolver *actorResolver
+}
+
+// findHolder implements holderFinder.
+func (nr *nameReclaimer) findHolder(j *job, q *mobulav1.GetActor, then func()) {
+	nr.resolver.findHolder(j, q, then)
+}
+
+// replaceOrphan implements holderFinder.
+func (nr *nameReclaimer) replaceOrphan(j *job, holder id.Actor, then func(replaced bool)) {
+	if outcome := nr.replaceHere(j.id, holder); outcome != holderUnknown || nr.cfg.Network == nil {
+		then(outcome == holderReplaced)
+		return
+	}
+	nr.loop.goBackground(func() {
+		replaced := nr.replaceElsewhere(j, holder)
+		nr.loop.locked(func() { then(replaced) })
+	})
+}
+
+// replaceHere kills an actor if this node knows that it is an orphan of a job.
+func (nr *nameReclaimer) replaceHere(jid id.Job, holder id.Actor) nameOutcome {
+	switch a := nr.actors.get(holder); {
+	case a == nil || a.creation == nil || a.id != holder || a.ending():
+		return holderUnknown
+	case a.creation.isOrphan() && a.job.id == jid:
+		nr.orphans.stop(a.creation, "its creator had died, and its job created another actor with its name")
+		return holderReplaced
+	case a.creation.forwardedHere(): // The mark may be on its way.
+		return holderUnknown
+	default:
+		return holderStays
+	}
+}
+
+// replaceElsewhere asks the actor's owner, and then the node that runs the actor. Any failure leaves the actor its name. The caller must not
+// hold the lock.
+func (nr *nameReclaimer) replaceElsewhere(j *job, holder id.Actor) (replaced bool) {
+	ctx, cancel := context.WithTimeout(nr.ctx, summaryTimeout)
+	defer cancel()
+	found, _ := readRecord(ctx, nr.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: holder[:]})
+	record := found.GetActor()
+	if string(record.GetJobId()) != string(j.id[:]) {
+		return false
+	}
+	for _, ref := range []*mobulav1.NodeRef{record.GetHome(), record.GetNode()} {
+		node, err := id.FromBytes[id.Node](ref.GetNodeId())
+		if err != nil || node == nr.id {
+			continue
+		}
+		l, err := nr.peers.linkTo(ctx, j, node)
+		if err != nil {
+			return false
+		}
+		answer, err := callPeer(ctx, nr.peers, l, replaceMethod, slices.Concat(holder[:], j.id[:]))
+		if err != nil || len(answer) != 1 {
+			return false
+		}
+		if outcome := nameOutcome(answer[0]); outcome != holderUnknown {
+			return outcome == holderReplaced
+		}
+	}
+	return false
+}
+
+// onQuery answers a peer's request later, once the name of a killed orphan is free.
+func (nr *nameReclaimer) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) {
+	outcome := holderUnknown
+	if request := q.GetState().GetRequest(); len(request) == id.TaskSize+len(id.Job{}) {
+		outcome = nr.replaceHere(id.Job(request[id.TaskSize:]), id.Actor(request[:id.TaskSize]))
+	}
+	nr.queries.answerLater(s, q, r, func(ctx context.Context) error {
+		if r.State = []byte{byte(outcome)}; outcome == holderReplaced {
+			return nr.recorder.Flush(ctx)
+		}
+		return nil
+	})
+}
