@@ -35,7 +35,7 @@ type handleCollector struct {
 
 // run runs until the node closes. The caller must not hold the lock.
 func (hc *handleCollector) run() {
-	var tick <-chan time.Time // nil while there are no actors, and the reclaimer has nothing to watch
+	var tick <-chan time.Time // nil while there are no actors
 	for {
 		select {
 		case <-hc.ctx.Done():
@@ -48,7 +48,8 @@ func (hc *handleCollector) run() {
 		case <-tick:
 			tick = nil
 			hc.loop.locked(func() {
-				if hc.check(); hc.reclaimer.check() || !hc.actors.empty() {
+				hc.check()
+				if hc.reclaimer.check(); !hc.actors.empty() {
 					tick = time.After(collectorTick)
 				}
 			})

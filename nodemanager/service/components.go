@@ -294,13 +294,19 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		peers:   n.peers,
 		orphans: n.orphans,
 	}
+	n.orphanedGroups = &orphanedGroups{
+		shared: n.shared,
+		loop:   n.loop,
+		tasks:  n.tasks,
+		actors: n.actors,
+		peers:  n.peers,
+		groups: n.groups,
+	}
 	n.reclaimer = &reclaimer{
 		shared: n.shared,
 		loop:   n.loop,
-		fanout: n.fanout,
 		jobs:   n.jobs,
 		actors: n.actors,
-		groups: n.groups,
 	}
 	n.collector = &handleCollector{
 		shared:    n.shared,

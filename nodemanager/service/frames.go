@@ -199,6 +199,9 @@ func (n *Node) orphanQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) boo
 		n.orphans.onMark(s, call.GetRequest())
 	case summaryMethod:
 		n.orphanSearch.onQuery(s, q, r)
+	case groupUseMethod:
+		r.State = n.orphanedGroups.answer(call)
+		n.queries.reply(s, r)
 	case replaceMethod:
 		n.names.onQuery(s, q, r)
 	default:

@@ -73,7 +73,6 @@ type placementGroup struct {
 	detached    bool   // the group outlives its job
 	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
 
-	creator        groupCreator
 	outlivesDriver bool                   // the group may have been created by work that outlives the driver
 	remoteOwner    *lifecycle.RemoteOwner // the peer on which that work depends, or nil
 
@@ -133,9 +132,7 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 		p.outlivesDriver = w.OutlivesDriver(&s.job.Job, nil) || len(w.Actors()) == 0 && s.job.HasDetached()
 		p.remoteOwner = w.RemoteOwner(nil)
 	}
-	if !p.detached {
-		p.creator.actor = detachedActorIn(pg.actors, s.worker)
-	}
+	pg.tasks.noteGroup(s.worker, p)
 	pg.byID[p.id] = p
 	pg.reportToDriverNode(p)
 	pg.detached.save(p)

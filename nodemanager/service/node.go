@@ -67,6 +67,7 @@ type Node struct {
 	detachedGroups *detachedGroups
 	orphans        *orphanage
 	orphanSearch   *orphanSearch
+	orphanedGroups *orphanedGroups
 	reclaimer      *reclaimer
 	collector      *handleCollector
 	barrier        *commitBarrier

@@ -4,10 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
 const (
@@ -19,16 +17,14 @@ const (
 	reclaimHoldsMax = 100_000
 )
 
-// reclaimer frees what reference counts do not: actors that only hold each other, and the placement groups of dead detached actors (ADR 39).
+// reclaimer stops actors that only hold each other, which reference counts never do (ADR 39).
 //
 // Invariant: it stops no actor whose handle is held by a peer, a driver, a task or a call, directly or through values and other actors.
 type reclaimer struct {
 	*shared
 	loop   *eventLoop
-	fanout *stateapi.Peers
 	jobs   *jobTable
 	actors *actorTable
-	groups *placementGroups
 
 	searched int64 // the time of the last search, on the node's clock
 }
@@ -39,28 +35,12 @@ type workerReach struct {
 	unreachable int    // how many searches in a row have found the actor unreachable
 }
 
-// groupCreator ties a group that is not detached to the detached actor that has created it.
-type groupCreator struct {
-	actor  *actor // nil for any other group
-	asking bool   // the nodes of the bundles are being asked for their actors
-}
-
-// check searches if that is due. It reports whether it must be called again even if the node has no actors.
-func (rc *reclaimer) check() bool {
-	if rc.loop.now()-rc.searched < int64(reclaimInterval) {
-		return true
+// check searches if that is due.
+func (rc *reclaimer) check() {
+	if rc.loop.now()-rc.searched >= int64(reclaimInterval) {
+		rc.searched = rc.loop.now()
+		rc.stopUnreachableActors()
 	}
-	rc.searched = rc.loop.now()
-	rc.stopUnreachableActors()
-	watching := false
-	for p := range rc.groups.values() {
-		if a := p.creator.actor; a != nil && !p.removed {
-			if watching = true; a.State() == lifecycle.Dead && !p.creator.asking && !rc.usedHere(p) {
-				rc.removeUnlessPeersUse(p)
-			}
-		}
-	}
-	return watching
 }
 
 func (rc *reclaimer) stopUnreachableActors() {
@@ -121,45 +101,4 @@ func describeRecord(a *actor) ownership.Actor {
 		d.Retained = append(slices.Clip(d.Retained), saved)
 	}
 	return d
-}
-
-// usedHere reports whether this node knows of an actor or an unfinished task in a group.
-func (rc *reclaimer) usedHere(p *placementGroup) bool {
-	for a := range rc.actors.values() {
-		if a.tmpl.group == p && a.State() != lifecycle.Dead {
-			return true
-		}
-	}
-	return len(rc.groups.tasksIn(p)) > 0
-}
-
-// removeUnlessPeersUse removes a group that is unused on this node. A peer creates actors in its own bundles without telling the owner.
-func (rc *reclaimer) removeUnlessPeersUse(p *placementGroup) {
-	var peers []id.Node
-	if p.multiNode != nil {
-		for node := range p.multiNode.links {
-			peers = append(peers, node)
-		}
-	}
-	p.creator.asking = rc.loop.goBackground(func() {
-		used := slices.ContainsFunc(peers, func(node id.Node) bool { return rc.fanout.MayHaveActorsIn(rc.ctx, node, p.id[:]) })
-		rc.loop.locked(func() {
-			if p.creator.asking = false; !used && !rc.usedHere(p) {
-				rc.groups.remove(p)
-			}
-		})
-	})
-}
-
-// detachedActorIn returns the detached actor that has a worker to itself, even if its constructor still runs, or nil. w may be nil.
-func detachedActorIn(actors *actorTable, w *worker) *actor {
-	if w == nil || !w.isolated {
-		return nil
-	}
-	for a := range actors.values() {
-		if !a.Remote() && a.detached() && (a.lastWorker == w || !a.CreationTask().Done() && a.CreationTask().Executor() == &w.Executor) {
-			return a
-		}
-	}
-	return nil
 }

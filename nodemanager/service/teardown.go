@@ -62,6 +62,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 		}
 		if s.worker != nil {
 			n.orphans.onProcessLost(s)
+			n.orphanedGroups.onProcessLost(s)
 		}
 		n.adopter.sessionGone(s)
 		n.answers.sessionGone(s)

@@ -115,20 +115,3 @@ func (p *peer) groups(ctx context.Context, group []byte) (owned []OwnedGroup, er
 		}
 	}
 }
-
-// MayHaveActorsIn reports whether a peer has an actor in a placement group that is not dead, or fails to say that it has none.
-func (ps *Peers) MayHaveActorsIn(ctx context.Context, node id.Node, group []byte) bool {
-	found := false
-	err := ps.askOne(ctx, node[:], func(ctx context.Context, p *peer) error {
-		for q := (&mobulav1.ListActorsRequest{Scope: scopeShare}); ; {
-			resp, err := p.ListActors(ctx, q)
-			for _, a := range resp.GetActors() {
-				found = found || matches(group, a.GetPlacementGroupId()) && a.GetRecord().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD
-			}
-			if q.PageToken = resp.GetNextPageToken(); found || len(q.GetPageToken()) == 0 {
-				return err
-			}
-		}
-	})
-	return found || err != nil
-}

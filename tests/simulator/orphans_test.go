@@ -53,6 +53,10 @@ func named(id scenario.Var, on scenario.Node) op {
 	return with(isolated(id, on), func(o *op) { o.Name = "child" })
 }
 
+func group(id scenario.Var) op { return op{ID: id, Kind: scenario.Group, Bundles: 3} }
+
+func inGroup(id, group scenario.Var) op { return op{ID: id, Kind: scenario.Task, Group: group} }
+
 func restarts(o *op) { o.Retries = 1 }
 
 func with(o op, change func(*op)) op {
@@ -152,6 +156,31 @@ var orphanCases = map[string]orphanCase{
 		script: ops{isolated(2, 2, named(3, 3), keep(4, 3)), pause(5, time.Second), named(6, 4), pause(7, 30*time.Second)},
 		never:  []string{"actor v3 in", "v6 in"},
 	},
+	"the empty group of a crashed actor is removed": {
+		script: ops{isolated(1, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 1, Returns: vars{2}}, get(5, 4), pause(6, 10*time.Second), inGroup(7, 2), get(8, 7)},
+		want:   []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
+	},
+	"the group of an actor that has exited is removed": {
+		script: ops{
+			isolated(9, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 9, Returns: vars{2}}, get(5, 4), {ID: 10, Kind: scenario.Drop, Target: 9},
+			pause(6, 10*time.Second), inGroup(7, 2), get(8, 7),
+		},
+		want: []string{"job1@n1 gets an error for v7"}, never: []string{"v7 in"},
+	},
+	"an orphaned group stays while a task runs in it": {
+		script: ops{
+			isolated(1, 2, group(2), keep(3, 2)), {ID: 4, Kind: scenario.Call, Target: 1, Returns: vars{2}}, get(5, 4),
+			with(inGroup(6, 2), func(o *op) { o.Body = ops{pause(7, 30*time.Second)} }), get(8, 6),
+		},
+		want: []string{"job1@n1 gets v6"}, never: []string{"job1@n1 gets an error"},
+	},
+	"the group of a task that has returned stays": {
+		script: ops{
+			{ID: 9, Kind: scenario.Task, On: 2, Isolated: true, Body: ops{group(2)}, Returns: vars{2}}, get(3, 9), endlessTask(1, 2),
+			pause(4, 30*time.Second), inGroup(5, 2), get(6, 5),
+		},
+		want: []string{"job1@n1 gets v5"}, never: []string{"job1@n1 gets an error for v5"},
+	},
 	"a detached actor is no orphan": {
 		script: ops{isolated(1, 2, with(isolated(2, 3), func(o *op) { o.Detached, o.Name = true, "kept" }), endlessCall(3, 2)), pause(4, 30*time.Second)},
 		never:  []string{"actor v2 in"},
@@ -187,7 +216,7 @@ func (c orphanCase) check(outcome Outcome, trace string) (problem string) {
 			return "this must not happen: " + event
 		}
 	}
-	_, rest, _ := strings.Cut(trace, "FAULT")
+	rest := trace[max(0, strings.Index(trace, "FAULT")):]
 	for _, event := range c.want {
 		var found bool
 		if _, rest, found = strings.Cut(rest, "  "+event); !found {

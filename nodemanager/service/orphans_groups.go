@@ -1,0 +1,172 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+)
+
+const (
+	// groupUseMethod is the method of the StateCall that asks a node whether it has work in a group. Its request is the group's id. Its
+	// response is groupUnused if it has none.
+	groupUseMethod = "GroupInUse1"
+	groupUnused    = "unused"
+	// groupChecks is how many checks in a row must find a group empty. One check can miss work that moves between nodes.
+	groupChecks = 2
+)
+
+// orphanedGroups removes the placement groups whose creator has died, once no work is left in them (ADR 49). A group has no reference
+// count, so holding it does not keep it.
+//
+// Invariant: the timer runs only while there are such groups, and while no peer is being asked.
+type orphanedGroups struct {
+	*shared
+	loop   *eventLoop
+	tasks  *taskTable
+	actors *actorTable
+	peers  *peerLinks
+	groups *placementGroups
+
+	watched []*orphanedGroup
+	busy    bool // a check is due or under way
+}
+
+// orphanedGroup is a group whose creator has died.
+type orphanedGroup struct {
+	group *placementGroup
+	empty int // how many checks in a row have found no work in the group
+}
+
+// createdGroup is a group that is not detached. It is listed in the task, or in the first constructor of the actor, that has created it.
+type createdGroup struct {
+	group *placementGroup
+	run   uint64 // the handle of the task that has created it; 0 for an actor
+}
+
+// noteGroup ties a new group to its creator. A request for a group names no parent, so the creator is known only in an isolated worker.
+func (ts *taskTable) noteGroup(w *worker, p *placementGroup) {
+	if w == nil || p.detached {
+		return
+	}
+	if a := w.soleActor(); a != nil {
+		a.creation.addGroup(createdGroup{group: p})
+	} else if t := ts.soleTask(w); t != nil {
+		t.addGroup(createdGroup{p, t.Run})
+	}
+}
+
+// soleTask returns the function task that an isolated worker runs, or nil.
+func (ts *taskTable) soleTask(w *worker) *task {
+	if !w.isolated || len(w.abandoned) > 0 || w.Tasks() == 0 {
+		return nil
+	}
+	for _, slot := range ts.running.slots() {
+		if t := slot.task; t != nil && t.worker() == w && t.actor() == nil && !t.Sched.Pipelined() {
+			return t
+		}
+	}
+	return nil
+}
+
+func (t *task) addGroup(g createdGroup) {
+	x := t.extend()
+	x.groups = append(slices.DeleteFunc(x.groups, func(old createdGroup) bool { return old.group.removed }), g)
+}
+
+// takeGroups returns and forgets the groups that a task or its actor has created.
+func (t *task) takeGroups() (groups []createdGroup) {
+	if t != nil && t.Extra != nil {
+		groups, t.extend().groups = t.extend().groups, nil
+	}
+	return groups
+}
+
+// onProcessLost orphans the groups of the task that a worker was running when its session closed.
+func (og *orphanedGroups) onProcessLost(s *session) {
+	t := og.tasks.soleTask(s.worker)
+	for _, g := range t.takeGroups() {
+		if g.run == t.Run { // Otherwise an earlier attempt has created the group, and has returned.
+			og.watch(g.group)
+		}
+	}
+}
+
+// onActorEnded orphans the groups of an incarnation that has ended in any way.
+func (og *orphanedGroups) onActorEnded(a *actor) {
+	for _, g := range a.creation.takeGroups() {
+		og.watch(g.group)
+	}
+}
+
+func (og *orphanedGroups) watch(p *placementGroup) {
+	if og.watched = append(og.watched, &orphanedGroup{group: p}); !og.busy {
+		og.checkLater()
+	}
+}
+
+func (og *orphanedGroups) checkLater() {
+	og.watched = slices.DeleteFunc(og.watched, func(g *orphanedGroup) bool { return g.group.removed })
+	if og.busy = len(og.watched) > 0; og.busy {
+		time.AfterFunc(reclaimInterval, func() { og.loop.locked(og.check) })
+	}
+}
+
+// check asks the peers about the groups that are empty on this node. A peer starts work in its own bundles without telling the owner.
+func (og *orphanedGroups) check() {
+	var unused []*orphanedGroup
+	links := make(map[*orphanedGroup][]*link)
+	for _, g := range og.watched {
+		if g.group.removed || og.usedHere(g.group) {
+			g.empty = 0
+			continue
+		}
+		if unused = append(unused, g); g.group.multiNode != nil {
+			for _, node := range sortedIDs(g.group.multiNode.links) {
+				links[g] = append(links[g], g.group.multiNode.links[node])
+			}
+		}
+	}
+	og.loop.goBackground(func() {
+		for _, g := range unused {
+			used := slices.ContainsFunc(links[g], func(l *link) bool { return og.mayUse(og.ctx, l, g.group) })
+			og.loop.locked(func() {
+				if g.empty++; used || og.usedHere(g.group) {
+					g.empty = 0
+				} else if g.empty >= groupChecks {
+					og.groups.remove(g.group)
+				}
+			})
+		}
+		og.loop.locked(og.checkLater)
+	})
+}
+
+// usedHere reports whether this node knows of an actor or an unfinished task in a group.
+func (og *orphanedGroups) usedHere(p *placementGroup) bool {
+	for a := range og.actors.values() {
+		if a.tmpl.group == p && a.State() != lifecycle.Dead {
+			return true
+		}
+	}
+	return len(og.groups.tasksIn(p)) > 0
+}
+
+// mayUse reports whether a peer has work in a group, or fails to say that it has none. The caller must not hold the lock.
+func (og *orphanedGroups) mayUse(ctx context.Context, l *link, p *placementGroup) bool {
+	answer, _ := callPeer(ctx, og.peers, l, groupUseMethod, p.id[:]) // After an error the answer is empty.
+	return string(answer) != groupUnused
+}
+
+// answer returns the response to a peer's groupUseMethod.
+func (og *orphanedGroups) answer(call *mobulav1.StateCall) []byte {
+	if len(call.GetRequest()) != len(placementGroup{}.id) {
+		return nil
+	}
+	if p := og.groups.get([16]byte(call.GetRequest())); p != nil && og.usedHere(p) {
+		return nil
+	}
+	return []byte(groupUnused)
+}
