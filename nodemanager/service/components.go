@@ -282,6 +282,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.orphans = &orphanage{
 		shared:    n.shared,
 		loop:      n.loop,
+		jobs:      n.jobs,
 		tasks:     n.tasks,
 		actors:    n.actors,
 		remote:    n.remote,
@@ -347,6 +348,14 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		peers:    n.peers,
 		orphans:  n.orphans,
 		resolver: n.resolver,
+	}
+	n.orphanRouter = &orphanRouter{
+		shared:  n.shared,
+		queries: n.queries,
+		orphans: n.orphans,
+		search:  n.orphanSearch,
+		groups:  n.orphanedGroups,
+		names:   n.names,
 	}
 	n.fencer = &fencer{
 		shared:   n.shared,
@@ -479,6 +488,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote:   n.remote,
 	}
 	n.explainer = &explainer{
+		orphans:  n.orphans,
 		shared:   n.shared,
 		problems: n.problems,
 		loop:     n.loop,

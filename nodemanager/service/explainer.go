@@ -29,6 +29,7 @@ type explainer struct {
 	envs     *envBuilder
 	actors   *actorTable
 	remote   *remoteObjects
+	orphans  *orphanage
 
 	checkScheduled bool // a call of checkLongWaits is scheduled
 	searching      bool // a search through the cluster is running
@@ -75,6 +76,11 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 	default:
 		if unreachable, _ := ex.problems.unreachableFor(t.tmpl); unreachable != "" {
 			return fmt.Sprintf("%s: %v; %s", where, ex.explainQueued(t), unreachable)
+		}
+		if t.Sched.State() == scheduler.Queued {
+			if blockers := ex.orphans.blockers(t.Sched.Class); blockers != "" {
+				return fmt.Sprintf("%s: %v; orphans use what it needs: %s", where, ex.explainQueued(t), blockers)
+			}
 		}
 		return fmt.Sprintf("%s: %v", where, ex.explainQueued(t))
 	}

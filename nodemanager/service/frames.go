@@ -192,24 +192,6 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	return nil
 }
 
-// orphanQuery routes a peer's query about orphans, and reports whether the query was one.
-func (n *Node) orphanQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	switch call := q.GetState(); call.GetMethod() {
-	case markMethod:
-		n.orphans.onMark(s, call.GetRequest())
-	case summaryMethod:
-		n.orphanSearch.onQuery(s, q, r)
-	case groupUseMethod:
-		r.State = n.orphanedGroups.answer(call)
-		n.queries.reply(s, r)
-	case replaceMethod:
-		n.names.onQuery(s, q, r)
-	default:
-		return false
-	}
-	return true
-}
-
 // transferSource finds the bytes for which another node asks. If an object must first be pulled or verified, it waits for that.
 // The caller must not hold the lock.
 func (n *Node) transferSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {

@@ -50,7 +50,7 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,
 		serveBulk: func(nc net.Conn) error { return transfer.Serve(nc, n.transferSource) },
 	}
-	n.cluster.orphanQuery = n.orphanQuery
+	n.cluster.orphanQuery = n.orphanRouter.onQuery
 	n.cluster.start = func() {
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)

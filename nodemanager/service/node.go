@@ -74,6 +74,7 @@ type Node struct {
 	lineageRecords *lineageRecords
 	resolver       *actorResolver
 	names          *nameReclaimer
+	orphanRouter   *orphanRouter
 	fencer         *fencer
 	ownerTransfers *ownerTransfers
 	reborrower     *reborrower

@@ -34,6 +34,7 @@ const (
 type orphanage struct {
 	*shared
 	loop   *eventLoop
+	jobs   *jobTable
 	tasks  *taskTable
 	actors *actorTable
 	remote *remoteObjects
@@ -117,6 +118,7 @@ func (op *orphanage) sweep() {
 		}
 	}
 	if op.timer == nil {
+		op.warnOfBlockedWork()
 		op.sweepAfter(min(2*op.pause, orphanPauseMax))
 	}
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -124,9 +125,7 @@ func (og *orphanedGroups) check() {
 			continue
 		}
 		if unused = append(unused, g); g.group.multiNode != nil {
-			for _, node := range sortedIDs(g.group.multiNode.links) {
-				links[g] = append(links[g], g.group.multiNode.links[node])
-			}
+			links[g] = slices.Collect(maps.Values(g.group.multiNode.links))
 		}
 	}
 	og.loop.goBackground(func() {
