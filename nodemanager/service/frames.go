@@ -160,7 +160,9 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 			r.Error = n.statusBoard.publish(s, k.State.GetRequest())
 			break
 		}
-		if !n.cycles.onQuery(s, q, r) && (s.link == nil || !n.cluster.orphanQuery(s, q, r)) {
+		if k.State.GetMethod() == replaceMethod && s.link == nil {
+			n.names.onClientQuery(s, q, r)
+		} else if !n.cycles.onQuery(s, q, r) && (s.link == nil || !n.cluster.orphanQuery(s, q, r)) {
 			n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
 		}
 		return nil

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -9,8 +10,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// replaceMethod is the method of the StateCall that asks a node to kill an orphan whose name a new actor wants. Its request is the orphan's
-// id, followed by the id of the new actor's job. Its response is one byte, which is a nameOutcome.
+// replaceMethod is the method of the StateCall that asks a node to kill an orphan whose name a new actor wants. A client sends a GetActor,
+// and gets an empty response. A peer sends the ids of the orphan and of the new actor's job, and gets one byte, which is a nameOutcome.
 const replaceMethod = "ReplaceOrphan1"
 
 // nameOutcome is a node's answer to replaceMethod.
@@ -105,8 +106,29 @@ func (nr *nameReclaimer) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Repl
 		outcome = nr.replaceHere(id.Job(request[id.TaskSize:]), id.Actor(request[:id.TaskSize]))
 	}
 	nr.queries.answerLater(s, q, r, func(ctx context.Context) error {
-		if r.State = []byte{byte(outcome)}; outcome == holderReplaced {
+		if r.State = []byte{byte(outcome)}; outcome != holderStays { // The actor may also have been stopped a moment ago.
 			return nr.recorder.Flush(ctx)
+		}
+		return nil
+	})
+}
+
+// onClientQuery handles the request of a client that is about to look a name up, and to create an actor if the name is free.
+func (nr *nameReclaimer) onClientQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) {
+	name := new(mobulav1.GetActor)
+	if err := name.UnmarshalVT(q.GetState().GetRequest()); err != nil {
+		r.Error = badRequest(err.Error())
+		nr.queries.reply(s, r)
+		return
+	}
+	nr.queries.answerLater(s, q, r, func(context.Context) error {
+		holder, record, _, err := nr.resolver.readActor(&mobulav1.GetActor{Name: name.GetName(), Namespace: cmp.Or(name.GetNamespace(), s.job.namespace)})
+		if err != nil || record == nil || record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+			return err
+		}
+		outcome := holderUnknown
+		if nr.loop.locked(func() { outcome = nr.replaceHere(s.job.id, holder) }); outcome == holderUnknown && nr.cfg.Network != nil {
+			nr.replaceElsewhere(s.job, holder)
 		}
 		return nil
 	})

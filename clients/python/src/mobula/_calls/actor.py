@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import sys
 from collections.abc import Mapping
@@ -206,6 +207,8 @@ class ActorClass(Generic[T]):
 
 def _existing(options: Mapping[str, Any], name: str, namespace: str | None, digest: str = "") -> ActorHandle[Any] | None:
     """Returns the actor with this name if ``get_if_exists`` is set, or None if the name is free. Raises ValueError if the name is taken."""
+    if not options.get("get_if_exists"):
+        _replace_orphan(name, namespace)
     try:
         handle, theirs = look_up(name, namespace)
     except ValueError:
@@ -218,6 +221,20 @@ def _existing(options: Mapping[str, Any], name: str, namespace: str | None, dige
         f"The name {name} (namespace={namespace}) is already taken. Please use a different name or get the existing actor using "
         f"ray.get_actor('{name}', namespace='{namespace}')"
     )
+
+
+def _replace_orphan(name: str, namespace: str | None) -> None:
+    """Asks the node to kill the actor with this name if it belongs to this job and its creator has died."""
+    from mobula._gen import session_pb2, value_pb2
+    from mobula._session.ask import ask
+    from mobula._values import errors
+
+    def refused(e: value_pb2.ErrorValue) -> BaseException:
+        return errors.from_error_value(e) if e.kind == value_pb2.ERROR_KIND_UNAVAILABLE else NotImplementedError(e.message)
+
+    request = session_pb2.GetActor(name=name, namespace=namespace or "").SerializeToString()
+    with contextlib.suppress(NotImplementedError):  # A node of an earlier version does not know the request.
+        ask(state=session_pb2.StateCall(method="ReplaceOrphan1", request=request), refused=refused, s=session())
 
 
 @functools.lru_cache(maxsize=1024)  # so that it warns once for each actor
