@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// orphanPauseMin is the time from a death to the first sweep. The pause doubles up to orphanPauseMax while no orphan stops.
-	orphanPauseMin, orphanPauseMax = 50 * time.Millisecond, 4 * time.Second
+	// firstSweepDelay is the time from a death to the first sweep. The pause doubles up to sweepPauseMax while no orphan stops.
+	firstSweepDelay, sweepPauseMax = 50 * time.Millisecond, 4 * time.Second
 	// orphanBatch is how many orphans one sweep looks at, because it has the lock.
 	orphanBatch = 10_000
 	// joinGrace is how long the tasks of a crashed call wait for a retry that the caller's node sends.
@@ -97,7 +97,7 @@ func (op *orphanage) sweep() {
 		op.orphans, op.skipped = nil, 0
 		return
 	}
-	if op.pause == orphanPauseMax { // The batch is held, so older orphans get their turn.
+	if op.pause == sweepPauseMax { // The batch is held, so older orphans get their turn.
 		op.skipped += orphanBatch
 	}
 	if op.skipped >= len(op.orphans) {
@@ -119,7 +119,7 @@ func (op *orphanage) sweep() {
 	}
 	if op.timer == nil {
 		op.warnOfBlockedWork()
-		op.sweepAfter(min(2*op.pause, orphanPauseMax))
+		op.sweepAfter(min(2*op.pause, sweepPauseMax))
 	}
 }
 
@@ -180,7 +180,7 @@ func (op *orphanage) stopUnreachable(candidates []*task, g *orphan.Graph, verdic
 		}
 	}
 	if stopped > 0 {
-		op.sweepAfter(orphanPauseMin)
+		op.sweepAfter(firstSweepDelay)
 	}
 	return stopped
 }
@@ -260,6 +260,6 @@ func (op *orphanage) add(work []*task, parentOf map[*task]*task) {
 		}
 	}
 	if len(work) > 0 && len(op.orphans) > 0 {
-		op.sweepAfter(orphanPauseMin)
+		op.sweepAfter(firstSweepDelay)
 	}
 }

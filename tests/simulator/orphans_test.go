@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -195,7 +196,7 @@ func TestOrphans(t *testing.T) {
 			r := newRunner(t)
 			for seed := range uint64(5) {
 				outcome, trace := r.run(&scenario.Scenario{
-					Seed: seed + 1, Nodes: 5, Jobs: []scenario.Job{{Node: 1, Script: append(c.script[:len(c.script):len(c.script)], op{ID: 99, Kind: scenario.Settle})}},
+					Seed: seed + 1, Nodes: 5, Jobs: []scenario.Job{{Node: 1, Script: append(slices.Clip(c.script), op{ID: 99, Kind: scenario.Settle})}},
 					Faults: []scenario.Fault{{Kind: scenario.CrashWorker, Trigger: 1, Run: 1, Delay: time.Second, Node: scenario.Here, Peer: 1}},
 				}, Events)
 				if problem := c.check(outcome, trace); problem != "" {

@@ -13,6 +13,7 @@ NOT_REMOTE = {
         "submissions/test_submissions*.py", "observability/test_inspect.py", "cluster/test_autoscaler.py", "switch/*", "drivers/test_other_user.py",
         "drivers/test_first_program.py::test_a_programs_own_node_has_the_version_of_its_binary", "cluster/test_other_nodes.py",
         "cluster/test_reclaiming.py", "workers/test_runtime_env_conda.py", "cluster/test_cluster_sharing.py", "drivers/test_redeploy.py",
+        "cluster/test_orphans.py",
     ],
     "They test the options of a node that init starts, which a remote driver refuses.": [
         "drivers/test_dashboard_options.py", "observability/test_metrics_port.py",
