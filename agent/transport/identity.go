@@ -79,7 +79,7 @@ func (i *Identity) client(name, protocol string) *tls.Config {
 		DynamicRecordSizingDisabled: true, // The receiver reads whole messages, so small records gain nothing.
 		GetClientCertificate:        func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &i.current.Load().tls, nil },
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if e := i.versionError(s.PeerCertificates[0]); e != nil { //nolint:revive // a nil *VersionError would be an error that is not nil
+			if e := i.versionError(s.PeerCertificates[0]); e != nil { // A nil *VersionError would be an error that is not nil.
 				return e
 			}
 			return nil
