@@ -9,7 +9,7 @@ const Prefix = "mobula.dev/"
 const (
 	// DurableActors has the spec of each durable actor, a mobulav1.DetachedActor, under the actor's id.
 	DurableActors = "mobula.dev/detached"
-	// Snapshots has the archives of the directories that durable actors need.
+	// Snapshots has the archives of the directories that durable actors need, and their large code.
 	Snapshots = "mobula.dev/detached-snapshots"
 	// DetachedGroups has the record of each detached placement group, a mobulav1.DetachedGroup, under the group's id.
 	DetachedGroups = "mobula.dev/detached-groups"

@@ -45,6 +45,10 @@ type actorSpec struct {
 	args uint16
 	// stored is set on a draining node once it knows that the control plane has all that another node needs to restart the actor.
 	stored bool
+
+	code       *mobulav1.StoredCode // set once the control plane has the actor's large code
+	awaitsCode bool                 // the constructor waits for that, and storing has not begun
+	codeIsNew  bool                 // this node has stored the code, with an incomplete spec
 }
 
 // actorCheckpoint is the state that an actor has saved.

@@ -67,10 +67,11 @@ type recordRevoker interface {
 	revoke(j *job, oid id.Object)
 }
 
-// actorPersister stores the spec of a durable actor once its constructor has returned, and deletes the spec when no node must restart the
-// actor.
+// actorPersister stores the large code of a durable actor before its constructor runs, and its spec once the constructor has returned. It
+// deletes the spec when no node must restart the actor.
 type actorPersister interface {
 	checkSize(a *actor)
+	storeCode(a *actor)
 	persist(a *actor)
 	onFirstCheckpoint(a *actor)
 	forget(aid id.Actor)
@@ -157,6 +158,7 @@ func (ab *actorTable) create(t *task) {
 	default:
 		ab.recordCreation(a, nil)
 		ab.tasks.schedule(t)
+		ab.durable.storeCode(a)
 	}
 }
 

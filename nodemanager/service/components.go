@@ -400,6 +400,16 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		artifacts: n.artifacts,
 		jobs:      n.jobs,
 		workers:   n.workers,
+		turn:      make(chan struct{}, 1),
+	}
+	n.durableCode = &durableCode{
+		shared:    n.shared,
+		loop:      n.loop,
+		recorder:  n.recorder,
+		objects:   n.objects,
+		locations: n.locations,
+		files:     n.durableFiles,
+		restored:  make(map[string]*ownership.Object),
 	}
 	n.durable = &durableActors{
 		shared:         n.shared,
@@ -408,6 +418,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		recorder:       n.recorder,
 		detachedGroups: n.detachedGroups,
 		files:          n.durableFiles,
+		code:           n.durableCode,
 		jobs:           n.jobs,
 		actors:         n.actors,
 		peers:          n.peers,

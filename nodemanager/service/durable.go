@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
@@ -17,6 +19,8 @@ import (
 )
 
 const (
+	// durableVersion is the version of the format of a spec.
+	durableVersion = 2
 	// durableRecordMax is the size of the largest value that a key can have.
 	durableRecordMax = 1 << 20
 	// durableFlushTimeout is how long a closing node waits for the control plane to store its durable actors and detached groups.
@@ -28,8 +32,9 @@ const (
 // (durable_claim.go). The winner restarts it in a new job, and callers find it there through actorResolver.
 //
 // Invariants:
-//   - An owner stores a spec at most once, and only if it contains the actor's code and all of its arguments. A ref inside an argument may
-//     be stored as an id only.
+//   - An owner stores a complete spec at most once, and only if it has the actor's code and all of its arguments. A ref inside an argument
+//     may be stored as an id only.
+//   - If the code is too large for the spec, the first constructor waits until durableCode has stored the code, or has failed to.
 //   - The owner warns the driver if a durable actor cannot survive it.
 //   - This node restarts an actor only after the control plane has granted its claim.
 //
@@ -46,6 +51,7 @@ type durableActors struct {
 	detachedGroups *detachedGroups
 	ownerTransfers *ownerTransfers
 	files          *durableFiles
+	code           *durableCode
 
 	used   bool           // this node has owned or run a durable actor
 	saving sync.WaitGroup // the goroutines that store specs and files
@@ -73,10 +79,12 @@ func (da *durableActors) persist(a *actor) {
 		switch {
 		case m == nil || m.SizeVT() > durableRecordMax:
 			da.warnTooLarge(a)
+			da.forgetIncomplete(a)
 		case (a.State() != lifecycle.Dead || da.loop.closing() && !a.killed) && a.checkpoint.saved == nil:
 			da.recorder.Record(putKeyCommand(keyspace.DurableActors, a.id.String(), mustEncode(m), 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
 				if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
 					da.warnNotDurable(a, "the cluster's key-value table is full", "Delete some keys, and create the actor again.")
+					da.forgetIncomplete(a)
 				}
 			})
 		}
@@ -106,11 +114,73 @@ func (da *durableActors) persist(a *actor) {
 }
 
 // checkSize warns at the creation of a durable actor if its code or an argument is known to be too large. The driver may exit before the
-// constructor returns, and would then miss the warning of persist.
+// constructor returns, and would then miss the warning of persist. If the code must be stored in parts, checkSize makes the constructor wait
+// for storeCode.
 func (da *durableActors) checkSize(a *actor) {
-	isStored := func(o *ownership.Object) bool { return o != nil && o.Value() != nil && o.Value().Stored }
-	if da.actors.isDurable(a) && !a.creation.forwardedHere() && slices.ContainsFunc(a.codeAndArguments(), isStored) {
+	switch {
+	case !da.actors.isDurable(a) || a.creation.forwardedHere():
+	case slices.ContainsFunc(a.spec.refs[:a.spec.args], isStored):
 		da.warnTooLarge(a)
+	case !isStored(a.tmpl.code) || a.creation.HasRun():
+	case a.tmpl.code.Value().Size > storedSnapshotMax:
+		da.giveUpCode(a, fmt.Sprintf("their code has more than %d MiB", storedSnapshotMax>>20))
+	default:
+		a.spec.awaitsCode = true
+		a.creation.Await()
+	}
+}
+
+// isStored reports whether an object, which may be nil, has a value that is too large to be inline.
+func isStored(o *ownership.Object) bool { return o != nil && o.Value() != nil && o.Value().Stored }
+
+// storeCode stores the code for which an actor's constructor waits, and then lets the constructor run. It is called once the actor's record is
+// queued and its name is granted, so that nothing is stored if get_if_exists finds another actor.
+func (da *durableActors) storeCode(a *actor) {
+	if !a.spec.awaitsCode || a.creation.Done() {
+		return
+	}
+	o, v := a.tmpl.code, a.tmpl.code.Value()
+	a.spec.awaitsCode, da.used = false, true
+	if !isStored(o) { // The code was lost while the actor waited for its name. The constructor reports that.
+		da.releaseConstructor(a)
+		return
+	}
+	da.dir.Retain(o)
+	da.loop.goBackground(func() {
+		code, err := da.code.save(a.id, o.ID, v)
+		da.loop.locked(func() {
+			switch da.dir.Drop(o); {
+			case da.loop.closing():
+				return
+			case a.State() == lifecycle.Dead: // The spec may have been written after the actor's death.
+				da.forget(a.id)
+			case err != nil:
+				da.forget(a.id)
+				da.giveUpCode(a, fmt.Sprintf("their code could not be stored: %v", err))
+			default:
+				a.spec.code, a.spec.codeIsNew = code, true
+			}
+			da.releaseConstructor(a)
+		})
+	})
+}
+
+// releaseConstructor ends the wait that checkSize has begun.
+func (da *durableActors) releaseConstructor(a *actor) {
+	da.lifecycle.ArgResolved(&a.creation.Task, false, da.loop.now())
+	da.loop.applyLifecycleEffects()
+}
+
+// giveUpCode warns that an actor's code is not stored. The actor then gets no spec.
+func (da *durableActors) giveUpCode(a *actor, why string) {
+	a.persisted = true
+	da.warnNotDurable(a, why, smallerActorHint)
+}
+
+// forgetIncomplete deletes the incomplete spec that keeps an actor's code, because no complete spec will replace it.
+func (da *durableActors) forgetIncomplete(a *actor) {
+	if a.spec.codeIsNew {
+		da.forget(a.id)
 	}
 }
 
@@ -123,20 +193,17 @@ func (da *durableActors) onFirstCheckpoint(a *actor) {
 	}
 }
 
+// smallerActorHint is the advice for an actor whose code or arguments cannot be stored.
+const smallerActorHint = "Define the class in a module that the workers import, and load large data in the constructor."
+
 func (da *durableActors) warnTooLarge(a *actor) {
-	da.warnNotDurable(a, "their code or an argument has more than 100 KiB, or all together have more than 1 MiB",
-		"Define the class in a module that the workers import, and load large data in the constructor.")
+	da.warnNotDurable(a, "their constructor's inputs cannot be stored: the limits are 100 KiB for an argument, and 1 MiB in total", smallerActorHint)
 }
 
 // warnNotDurable warns the driver, once for each class and reason, that no other node can take an actor over.
 func (da *durableActors) warnNotDurable(a *actor, why, hint string) {
 	da.jobs.warnOnce(a.job,
 		fmt.Sprintf("Detached actors of class %s are lost with the nodes that own and run them, despite max_restarts, because %s.", a.tmpl.name, why), hint)
-}
-
-// codeAndArguments returns the objects without which an actor's constructor cannot run. The code may be nil.
-func (a *actor) codeAndArguments() []*ownership.Object {
-	return append(slices.Clone(a.spec.refs[:a.spec.args]), a.tmpl.code)
 }
 
 // save runs f in the background, and makes flush wait for it. The node must not be closing.
@@ -155,10 +222,18 @@ func environmentOf(job *mobulav1.Hello, actor *mobulav1.Template) string {
 
 // describe returns the spec of an actor without its Hello. It returns nil if the code or an argument cannot be stored.
 func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
-	if slices.ContainsFunc(a.codeAndArguments(), func(o *ownership.Object) bool { return o != nil && !da.isInline(o) }) {
+	needed := slices.Clone(a.spec.refs[:a.spec.args])
+	roots := slices.Clone(a.spec.refs)
+	m := &mobulav1.DetachedActor{Version: durableVersion, Template: mustEncode(a.tmpl.frame), Submit: a.spec.raw}
+	if code := a.tmpl.code; a.spec.code != nil && isStored(code) {
+		m.Code, roots = proto.CloneOf(a.spec.code), append(roots, code.Value().Refs...)
+		m.Code.Value = code.Value().Encoded
+	} else {
+		needed, roots = append(needed, code), append(roots, code)
+	}
+	if slices.ContainsFunc(needed, func(o *ownership.Object) bool { return o != nil && !da.isInline(o) }) {
 		return nil
 	}
-	m := &mobulav1.DetachedActor{Template: mustEncode(a.tmpl.frame), Submit: a.spec.raw}
 	seen := make(map[*ownership.Object]bool)
 	var aliases [][2]id.Object
 	var add func(o *ownership.Object)
@@ -182,7 +257,7 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 			m.Puts = append(m.Puts, mustEncode(&mobulav1.Put{ObjectId: o.ID[:], Value: da.overflow.encoded(o)}))
 		}
 	}
-	for _, o := range append(slices.Clone(a.spec.refs), a.tmpl.code) {
+	for _, o := range roots {
 		add(o)
 	}
 	for _, pair := range aliases { // Only this node knows an alias. Its id is unique, and is encoded as plain bytes in every format.
@@ -190,6 +265,9 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 		m.Submit = bytes.ReplaceAll(m.GetSubmit(), alias, target)
 		for i, put := range m.GetPuts() {
 			m.Puts[i] = bytes.ReplaceAll(put, alias, target)
+		}
+		if code := m.GetCode(); code != nil {
+			code.Value, code.Aliases = bytes.ReplaceAll(code.GetValue(), alias, target), slices.Concat(code.GetAliases(), alias, target)
 		}
 	}
 	return m
@@ -202,9 +280,12 @@ func (da *durableActors) isInline(o *ownership.Object) bool {
 }
 
 // forget deletes the spec of a durable actor that is permanently dead, and later the files that no other actor needs.
-func (da *durableActors) forget(aid id.Actor) {
+func (da *durableActors) forget(aid id.Actor) { da.deleteSpec(aid, 0) }
+
+// deleteSpec is forget for a spec that must have a version, unless version is 0.
+func (da *durableActors) deleteSpec(aid id.Actor, version uint64) {
 	da.used = true
-	da.recorder.Record(deleteKeyCommand(keyspace.DurableActors, aid.String(), 0), nil)
+	da.recorder.Record(deleteKeyCommand(keyspace.DurableActors, aid.String(), version), nil)
 	da.files.collectLater()
 }
 
@@ -226,7 +307,7 @@ func (da *durableActors) prepareDrain(ctx context.Context) {
 			continue
 		}
 		o, err := decodeOwnerless(key.GetValue())
-		if err != nil || !da.files.hasSnapshots(ctx, o.environment()) {
+		if err != nil || o.incomplete || !da.files.hasSnapshots(ctx, o.environment()) {
 			continue
 		}
 		if gone, err := da.detachedGroups.isGone(ctx, o.group()); gone || err != nil {

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 
@@ -19,8 +20,10 @@ type ownerlessActor struct {
 	submit     []byte
 	puts       []*mobulav1.Put
 	borrowed   []id.Object
-	executable *os.File // nil unless the job is a Go program
-	lost       id.Node  // the node with which the actor has died
+	code       *mobulav1.StoredCode // nil unless the code is stored in parts
+	incomplete bool                 // the spec has only the code, because the constructor has not returned
+	executable *os.File             // nil unless the job is a Go program
+	lost       id.Node              // the node with which the actor has died
 }
 
 // environment returns the texts of the actor's runtime environments.
@@ -43,6 +46,13 @@ func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
 func (o *ownerlessActor) decode(encoded []byte) error {
 	m := new(mobulav1.DetachedActor)
 	err := m.UnmarshalVT(encoded)
+	if m.GetVersion() > durableVersion {
+		return fmt.Errorf("its spec has format %d, and this node reads formats up to %d", m.GetVersion(), durableVersion)
+	}
+	o.code, o.incomplete = m.GetCode(), m.GetCode() != nil && len(m.GetTemplate()) == 0
+	if len(o.code.GetAliases())%(2*id.TaskSize) != 0 {
+		return errors.New("the aliases of its code are malformed")
+	}
 	err = errors.Join(err, o.hello.UnmarshalVT(m.GetHello()), o.template.UnmarshalVT(m.GetTemplate()))
 	for _, put := range m.GetPuts() {
 		p := new(mobulav1.Put)
@@ -107,6 +117,10 @@ func (da *durableActors) claimIfOwnerless(ctx context.Context, key *mobulav1.Key
 		return err
 	}
 	o, why := decodeOwnerless(key.GetValue())
+	if why == nil && o.incomplete {
+		da.loop.locked(func() { da.deleteSpec(aid, key.GetVersion()) }) // The owner may be completing the spec.
+		return nil
+	}
 	groupRemoved := false
 	if why == nil {
 		if groupRemoved, err = da.detachedGroups.isGone(ctx, o.group()); err != nil {
@@ -121,9 +135,13 @@ func (da *durableActors) claimIfOwnerless(ctx context.Context, key *mobulav1.Key
 		err = da.separateHandles(ctx, o)
 	}
 	if why == nil && err == nil {
-		if err = da.files.provide(ctx, o); errors.Is(err, errLacksFile) {
-			why, err = err, nil
-		}
+		err = da.code.check(ctx, o.code)
+	}
+	if why == nil && err == nil {
+		err = da.files.provide(ctx, o)
+	}
+	if errors.Is(err, errLacksFile) {
+		why, err = err, nil
 	}
 	switch {
 	case err != nil:
@@ -176,8 +194,16 @@ func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord) 
 func (da *durableActors) restartOwnerless(o *ownerlessActor, j *job, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue) {
 	da.jobs.add(j)
 	da.jobs.recordStart(j, &o.hello)
-	if !da.ownerTransfers.restartDurable(j, o, aid, incarnation, cause) {
+	restoreCode := func(s *session) {
+		if o.code != nil {
+			oid := da.code.restore(s, o.code)
+			o.template.Definition = oid[:]
+		}
+	}
+	if !da.ownerTransfers.restartDurable(j, o, aid, incarnation, cause, restoreCode) {
 		da.forget(aid)
+	} else if a := da.actors.get(aid); a != nil {
+		a.spec.code = o.code
 	}
 	da.jobs.driverGone(j, nil)
 }

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	// storedSnapshotMax is the size of the largest archive that is stored in the control plane: an eighth of the room that it has for keys.
+	// storedSnapshotMax is the size of the largest archive or code that is stored in the control plane: an eighth of the room that it has for keys.
 	storedSnapshotMax = 32 << 20
 	// snapshotPartBytes is the size of one part of an archive. Small parts do not delay other commands for long.
 	snapshotPartBytes = 256 << 10
-	// storedPartsMax limits the parts of all archives to half of the room for keys. Programs, specs and fences need the other half.
+	// storedPartsMax limits the parts of all archives and code to half of the room for keys. Programs, specs and fences need the other half.
 	storedPartsMax = (128 << 20) / snapshotPartBytes
 	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new version may use them again.
 	collectDelay = 10 * time.Second
@@ -35,7 +35,8 @@ var errLacksFile = errors.New("a file is missing")
 
 // durableFiles keeps the files that durable actors need. A Go program is kept in the directories of the nodes that have owned or run the
 // actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is split over keys that are named
-// SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of those parts.
+// SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of those parts. Large code is stored and deleted in
+// the same way (see durableCode).
 //
 // A snapshot that no spec needs is deleted. That is safe while another node stores an actor with the same snapshot, because that node writes
 // the spec first and then changes the version of the index. The deletion requires the versions that were read before the specs.
@@ -49,9 +50,21 @@ type durableFiles struct {
 	jobs      *jobTable
 	workers   *workerTable
 
-	collecting bool       // a collection is scheduled
-	storing    sync.Mutex // held by storeSnapshots, so that actors with the same snapshot upload it once
+	collecting bool          // a collection is scheduled
+	turn       chan struct{} // is full while a goroutine stores parts, so that actors with the same snapshot or code upload it once
 }
+
+// takeTurn waits until no other goroutine stores parts. If it succeeds, the caller must call endTurn.
+func (df *durableFiles) takeTurn(ctx context.Context) error {
+	select {
+	case df.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (df *durableFiles) endTurn() { <-df.turn }
 
 // keepProgram writes the Go program of a job to the node's directory. It does nothing for other jobs.
 func (df *durableFiles) keepProgram(j *job, hello *mobulav1.Hello) {
@@ -71,8 +84,6 @@ func (df *durableFiles) keepProgram(j *job, hello *mobulav1.Hello) {
 // storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have been queued.
 // It tries all of them, and returns the first error.
 func (df *durableFiles) storeSnapshots(ctx context.Context, environment string) error {
-	df.storing.Lock()
-	defer df.storing.Unlock()
 	var first error
 	for _, name := range artifact.SnapshotsOf(environment) {
 		first = cmp.Or(first, df.storeSnapshot(ctx, name))
@@ -81,21 +92,31 @@ func (df *durableFiles) storeSnapshots(ctx context.Context, environment string) 
 }
 
 func (df *durableFiles) storeSnapshot(ctx context.Context, name string) error {
+	if err := df.takeTurn(ctx); err != nil {
+		return err
+	}
+	defer df.endTurn()
+	return df.storeParts(ctx, name, func() ([]byte, error) { return df.artifacts.Archive(name, storedSnapshotMax) })
+}
+
+// storeParts stores the bytes that read returns under a name, unless the control plane has that name. The caller has the turn.
+func (df *durableFiles) storeParts(ctx context.Context, name string, read func() ([]byte, error)) error {
 	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
 	if err == nil && index != nil && applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, name, index.GetValue(), index.GetVersion())) == nil {
 		return nil
 	}
-	archive, err := df.artifacts.Archive(name, storedSnapshotMax)
+	archive, err := read()
 	if err != nil {
 		return err
 	}
-	if err := df.checkRoom(ctx, len(archive)); err != nil {
+	digest := sha256.Sum256(archive) // Archives of one snapshot differ between nodes, so their parts must not mix.
+	prefix := fmt.Sprintf("%s/%x/", name, digest[:8])
+	if err := df.checkRoom(ctx, prefix, len(archive)); err != nil {
 		return err
 	}
-	digest := sha256.Sum256(archive) // Archives of one snapshot differ between nodes, so their parts must not mix.
 	var parts []string
 	for part := range slices.Chunk(archive, snapshotPartBytes) {
-		key := fmt.Sprintf("%s/%x/%d", name, digest[:8], len(parts))
+		key := prefix + strconv.Itoa(len(parts))
 		if err := applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, key, part, 0)); err != nil {
 			return err
 		}
@@ -104,16 +125,18 @@ func (df *durableFiles) storeSnapshot(ctx context.Context, name string) error {
 	return applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, name, []byte(strings.Join(parts, " ")), 0))
 }
 
-// checkRoom returns an error if an archive of that size would exceed storedPartsMax. Nodes that store archives at the same time may
-// exceed the limit together.
-func (df *durableFiles) checkRoom(ctx context.Context, size int) error {
+// checkRoom returns an error if an archive of that size would exceed storedPartsMax. It replaces the parts that have the prefix, which
+// an interrupted attempt has left. Nodes that store archives at the same time may exceed the limit together.
+func (df *durableFiles) checkRoom(ctx context.Context, prefix string, size int) error {
 	keys, err := keysOf(ctx, df.shared, keyspace.Snapshots, false)
 	if err != nil {
 		return err
 	}
-	parts := slices.DeleteFunc(keys, func(key *mobulav1.KeyRecord) bool { return !strings.Contains(key.GetKey(), "/") })
+	parts := slices.DeleteFunc(keys, func(key *mobulav1.KeyRecord) bool {
+		return !strings.Contains(key.GetKey(), "/") || strings.HasPrefix(key.GetKey(), prefix)
+	})
 	if size > (storedPartsMax-len(parts))*snapshotPartBytes {
-		return fmt.Errorf("the directories of all detached actors would take more than %d MiB", storedPartsMax*snapshotPartBytes>>20)
+		return fmt.Errorf("the directories and the code of all detached actors would take more than %d MiB", storedPartsMax*snapshotPartBytes>>20)
 	}
 	return nil
 }
@@ -150,28 +173,36 @@ func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) (err err
 
 // loadSnapshot creates a snapshot from its archive in the control plane.
 func (df *durableFiles) loadSnapshot(ctx context.Context, name string) error {
-	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
-	if err != nil {
+	archive, err := df.loadParts(ctx, name)
+	if errors.Is(err, errLacksFile) {
+		return fmt.Errorf("%w: neither this node nor the control plane has the directory %s of the actor's runtime environment", errLacksFile, name)
+	} else if err != nil {
 		return err
-	}
-	absent := fmt.Errorf("%w: neither this node nor the control plane has the directory %s of the actor's runtime environment", errLacksFile, name)
-	if index == nil {
-		return absent
-	}
-	var archive []byte
-	for key := range strings.FieldsSeq(string(index.GetValue())) {
-		part, err := readKey(ctx, df.shared, keyspace.Snapshots, key)
-		if err != nil {
-			return err
-		} else if part == nil {
-			return absent
-		}
-		archive = append(archive, part.GetValue()...)
 	}
 	if err := df.artifacts.Unarchive(name, archive); err != nil {
 		return fmt.Errorf("%w: unpack %s: %w", errLacksFile, name, err)
 	}
 	return nil
+}
+
+// loadParts returns the bytes that are stored under a name. An error wraps errLacksFile unless it comes from the control plane.
+func (df *durableFiles) loadParts(ctx context.Context, name string) (data []byte, err error) {
+	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
+	if err != nil {
+		return nil, err
+	} else if index == nil {
+		return nil, fmt.Errorf("%w: the key %s does not exist", errLacksFile, name)
+	}
+	for key := range strings.FieldsSeq(string(index.GetValue())) {
+		part, err := readKey(ctx, df.shared, keyspace.Snapshots, key)
+		if err != nil {
+			return nil, err
+		} else if part == nil {
+			return nil, fmt.Errorf("%w: the key %s does not exist", errLacksFile, key)
+		}
+		data = append(data, part.GetValue()...)
+	}
+	return data, nil
 }
 
 // collectLater calls collect after collectDelay, unless a call is scheduled already.
@@ -194,7 +225,8 @@ func (df *durableFiles) collectLater() {
 	})
 }
 
-// collect deletes the stored snapshots that no spec needs. It also deletes such programs of this node if they were kept before a time.
+// collect deletes the stored snapshots and code that no spec needs. It also deletes such programs of this node if they were kept before a
+// time.
 func (df *durableFiles) collect(ctx context.Context, before time.Time) error {
 	stored, err := keysOf(ctx, df.shared, keyspace.Snapshots, false)
 	if err != nil {
@@ -207,7 +239,7 @@ func (df *durableFiles) collect(ctx context.Context, before time.Time) error {
 	needed := make(map[string]bool)
 	for _, spec := range specs {
 		if o, err := decodeOwnerless(spec.GetValue()); err == nil {
-			needed[hex.EncodeToString(o.hello.GetExecutableHash())] = true
+			needed[hex.EncodeToString(o.hello.GetExecutableHash())], needed[codeName(o.code)] = true, true
 			for _, name := range artifact.SnapshotsOf(o.environment()) {
 				needed[name] = true
 			}

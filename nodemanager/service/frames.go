@@ -204,18 +204,5 @@ func (n *Node) transferSource(ctx context.Context, key transfer.Key) (transfer.S
 		return n.artifacts.OpenSnapshot(key)
 	case transfer.KindObject:
 	}
-	for {
-		var src transfer.Source
-		var err error
-		ready := make(chan struct{})
-		n.loop.locked(func() { src, err = n.locations.source(key, func() { close(ready) }) })
-		if err != nil || src.File != nil {
-			return src, err
-		}
-		select {
-		case <-ready:
-		case <-ctx.Done():
-			return src, context.Cause(ctx)
-		}
-	}
+	return n.locations.awaitSource(ctx, key)
 }

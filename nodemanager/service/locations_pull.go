@@ -189,6 +189,22 @@ func (lt *locationTracker) finish(t *trackedValue, p *pull, b segment.Block, err
 	return true
 }
 
+// storeBytes adds a value to the store that has not come from a peer. It runs without the lock, and waits for room until ctx is done.
+func (lt *locationTracker) storeBytes(ctx context.Context, oid id.Object, data []byte, meta objectstore.Meta) error {
+	b, memory, err := lt.puller.writer.Acquire(ctx, uint64(len(data)))
+	if err != nil {
+		return err
+	}
+	copy(memory, data)
+	if err = lt.puller.writer.Seal(b); err == nil {
+		lt.loop.locked(func() { err = lt.store.Seal(lt.puller.session, oid, b, meta) })
+	}
+	if err != nil {
+		lt.puller.free([]segment.Block{b}, false)
+	}
+	return err
+}
+
 // releaseDownload forgets a pull that is over, unless other nodes still read from it.
 func (lt *locationTracker) releaseDownload(p *pull) {
 	if p.over = true; p.readers == 0 {
@@ -232,7 +248,7 @@ func (lt *locationTracker) trim() {
 	lt.loop.goBackground(func() { lt.puller.free(nil, true) })
 }
 
-// open prepares the node to pull values from other nodes.
+// open prepares the node to pull values from other nodes, and to load the code of durable actors.
 func (lt *locationTracker) open() error { return lt.puller.open(lt.loop, lt.store, lt.log) }
 
 // close frees the segments that hold pulled values. It is called without the lock, after all pulls have ended.

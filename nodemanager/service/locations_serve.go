@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"errors"
 	"io"
 	"sync/atomic"
@@ -45,6 +46,24 @@ func (lt *locationTracker) source(key transfer.Key, then func()) (transfer.Sourc
 		return transfer.Source{}, nil
 	default:
 		return lt.storedSource(oid, o)
+	}
+}
+
+// awaitSource is source for a caller that does not hold the lock. It waits until the bytes can be read.
+func (lt *locationTracker) awaitSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {
+	for {
+		var src transfer.Source
+		var err error
+		ready := make(chan struct{})
+		lt.loop.locked(func() { src, err = lt.source(key, func() { close(ready) }) })
+		if err != nil || src.File != nil {
+			return src, err
+		}
+		select {
+		case <-ready:
+		case <-ctx.Done():
+			return src, context.Cause(ctx)
+		}
 	}
 }
 

@@ -79,6 +79,7 @@ type Node struct {
 	ownerTransfers *ownerTransfers
 	reborrower     *reborrower
 	durableFiles   *durableFiles
+	durableCode    *durableCode
 	durable        *durableActors
 	relinker       *driverRelinker
 	watcher        *nodeWatcher
@@ -106,6 +107,8 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 	n.storage.init()
 	if n.cfg.Network != nil {
 		n.sched.SetSpillback(true)
+	}
+	if keepsDetached(n.shared) {
 		if err := n.locations.open(); err != nil {
 			return err
 		}

@@ -212,7 +212,10 @@ func (ow *ownerTransfers) assumeOwnership(x *ownerTransfer, records ownertransfe
 
 // restartDurable restarts a durable actor that the control plane has already granted to this node, as part of job j. It reports whether
 // it has submitted the actor.
-func (ow *ownerTransfers) restartDurable(j *job, a *ownerlessActor, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue) bool {
+// It calls restoreCode with the session of the replay, once the objects exist that the code may contain.
+func (ow *ownerTransfers) restartDurable(
+	j *job, a *ownerlessActor, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue, restoreCode func(*session),
+) bool {
 	x := &ownerTransfer{cause: cause, submitter: ow.loop.internalSession(j)}
 	x.machine.Claim(aid).Grant(incarnation)
 	x.machine.Begin(nil)
@@ -223,6 +226,7 @@ func (ow *ownerTransfers) restartDurable(j *job, a *ownerlessActor, aid id.Actor
 	for _, p := range a.puts {
 		ow.restoreValue(x, id.Object(p.GetObjectId()), p.GetValue())
 	}
+	restoreCode(x.submitter)
 	if handle := ow.dir.Lookup(aid.Object(0)); handle != nil {
 		handle.SharedAcrossJobs = true
 	}

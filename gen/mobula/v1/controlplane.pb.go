@@ -664,7 +664,7 @@ func (x PutKey_Condition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PutKey_Condition.Descriptor instead.
 func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28, 0}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29, 0}
 }
 
 // RecordKey is the key of a record, or a prefix of keys.
@@ -2066,7 +2066,12 @@ type DetachedActor struct {
 	Puts [][]byte `protobuf:"bytes,4,rep,name=puts,proto3" json:"puts,omitempty"`
 	// The objects that the fields above refer to and that have no Put, 20 bytes each. They are handles of other actors,
 	// or they are lost with the owner.
-	Borrowed      []byte `protobuf:"bytes,5,opt,name=borrowed,proto3" json:"borrowed,omitempty"`
+	Borrowed []byte `protobuf:"bytes,5,opt,name=borrowed,proto3" json:"borrowed,omitempty"`
+	// The version of this format. Version 2 has added code. Mobula 0.2.0 and earlier have left it at 0.
+	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	// The actor's code, if it is too large for a Put. If the record has no template, the actor's constructor has not returned yet. Such a
+	// record only keeps the code from being deleted, and no node can restart the actor from it.
+	Code          *StoredCode `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2136,6 +2141,93 @@ func (x *DetachedActor) GetBorrowed() []byte {
 	return nil
 }
 
+func (x *DetachedActor) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *DetachedActor) GetCode() *StoredCode {
+	if x != nil {
+		return x.Code
+	}
+	return nil
+}
+
+// StoredCode names the code of a detached actor, which the keys of the namespace "mobula.dev/detached-snapshots" hold in parts.
+type StoredCode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// SHA-256 of the value's stored layout. The key "code-DIGEST", with the digest in hexadecimal, lists the keys of the parts.
+	Digest []byte `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The length of that layout in bytes.
+	Size uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	// The encoded Value, without its block.
+	Value []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// Pairs of actor ids, 32 bytes each. A reader replaces the first id in the layout, which only the creator knew, with the second.
+	Aliases       []byte `protobuf:"bytes,4,opt,name=aliases,proto3" json:"aliases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredCode) Reset() {
+	*x = StoredCode{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredCode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredCode) ProtoMessage() {}
+
+func (x *StoredCode) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredCode.ProtoReflect.Descriptor instead.
+func (*StoredCode) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *StoredCode) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *StoredCode) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *StoredCode) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *StoredCode) GetAliases() []byte {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
+}
+
 // DetachedGroup says how to take over a detached placement group from its owner node. It is the value of a key in the namespace
 // "mobula.dev/detached-groups".
 type DetachedGroup struct {
@@ -2156,7 +2248,7 @@ type DetachedGroup struct {
 
 func (x *DetachedGroup) Reset() {
 	*x = DetachedGroup{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2260,7 @@ func (x *DetachedGroup) String() string {
 func (*DetachedGroup) ProtoMessage() {}
 
 func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2273,7 @@ func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedGroup.ProtoReflect.Descriptor instead.
 func (*DetachedGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DetachedGroup) GetRequest() *CreatePlacementGroup {
@@ -2234,7 +2326,7 @@ type LineageRecord struct {
 
 func (x *LineageRecord) Reset() {
 	*x = LineageRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2338,7 @@ func (x *LineageRecord) String() string {
 func (*LineageRecord) ProtoMessage() {}
 
 func (x *LineageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2351,7 @@ func (x *LineageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageRecord.ProtoReflect.Descriptor instead.
 func (*LineageRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LineageRecord) GetTaskId() []byte {
@@ -2321,7 +2413,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2333,7 +2425,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2346,7 +2438,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Command) GetSequence() uint64 {
@@ -2727,7 +2819,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2831,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2844,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegisterNode) GetRef() *NodeRef {
@@ -2817,7 +2909,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2921,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +2934,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DrainNode) GetRef() *NodeRef {
@@ -2872,7 +2964,7 @@ type MarkNodeDead struct {
 
 func (x *MarkNodeDead) Reset() {
 	*x = MarkNodeDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2884,7 +2976,7 @@ func (x *MarkNodeDead) String() string {
 func (*MarkNodeDead) ProtoMessage() {}
 
 func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2897,7 +2989,7 @@ func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDead.ProtoReflect.Descriptor instead.
 func (*MarkNodeDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MarkNodeDead) GetRef() *NodeRef {
@@ -2935,7 +3027,7 @@ type StartJob struct {
 
 func (x *StartJob) Reset() {
 	*x = StartJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3039,7 @@ func (x *StartJob) String() string {
 func (*StartJob) ProtoMessage() {}
 
 func (x *StartJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3052,7 @@ func (x *StartJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
 func (*StartJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StartJob) GetJobId() []byte {
@@ -3021,7 +3113,7 @@ type FinishJob struct {
 
 func (x *FinishJob) Reset() {
 	*x = FinishJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3033,7 +3125,7 @@ func (x *FinishJob) String() string {
 func (*FinishJob) ProtoMessage() {}
 
 func (x *FinishJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3046,7 +3138,7 @@ func (x *FinishJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJob.ProtoReflect.Descriptor instead.
 func (*FinishJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FinishJob) GetJobId() []byte {
@@ -3100,7 +3192,7 @@ type CreateActor struct {
 
 func (x *CreateActor) Reset() {
 	*x = CreateActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3112,7 +3204,7 @@ func (x *CreateActor) String() string {
 func (*CreateActor) ProtoMessage() {}
 
 func (x *CreateActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3125,7 +3217,7 @@ func (x *CreateActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateActor.ProtoReflect.Descriptor instead.
 func (*CreateActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateActor) GetActorId() []byte {
@@ -3217,7 +3309,7 @@ type MarkActorAlive struct {
 
 func (x *MarkActorAlive) Reset() {
 	*x = MarkActorAlive{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3321,7 @@ func (x *MarkActorAlive) String() string {
 func (*MarkActorAlive) ProtoMessage() {}
 
 func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3334,7 @@ func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorAlive.ProtoReflect.Descriptor instead.
 func (*MarkActorAlive) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MarkActorAlive) GetActorId() []byte {
@@ -3298,7 +3390,7 @@ type MarkActorDead struct {
 
 func (x *MarkActorDead) Reset() {
 	*x = MarkActorDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3402,7 @@ func (x *MarkActorDead) String() string {
 func (*MarkActorDead) ProtoMessage() {}
 
 func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3415,7 @@ func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorDead.ProtoReflect.Descriptor instead.
 func (*MarkActorDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MarkActorDead) GetActorId() []byte {
@@ -3369,7 +3461,7 @@ type EndActor struct {
 
 func (x *EndActor) Reset() {
 	*x = EndActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3381,7 +3473,7 @@ func (x *EndActor) String() string {
 func (*EndActor) ProtoMessage() {}
 
 func (x *EndActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3394,7 +3486,7 @@ func (x *EndActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActor.ProtoReflect.Descriptor instead.
 func (*EndActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EndActor) GetActorId() []byte {
@@ -3430,7 +3522,7 @@ type PutFunctions struct {
 
 func (x *PutFunctions) Reset() {
 	*x = PutFunctions{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3534,7 @@ func (x *PutFunctions) String() string {
 func (*PutFunctions) ProtoMessage() {}
 
 func (x *PutFunctions) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3547,7 @@ func (x *PutFunctions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFunctions.ProtoReflect.Descriptor instead.
 func (*PutFunctions) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PutFunctions) GetFunctions() []*FunctionRecord {
@@ -3486,7 +3578,7 @@ type PutKey struct {
 
 func (x *PutKey) Reset() {
 	*x = PutKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3498,7 +3590,7 @@ func (x *PutKey) String() string {
 func (*PutKey) ProtoMessage() {}
 
 func (x *PutKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3511,7 +3603,7 @@ func (x *PutKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKey.ProtoReflect.Descriptor instead.
 func (*PutKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PutKey) GetNamespace() string {
@@ -3571,7 +3663,7 @@ type DeleteKey struct {
 
 func (x *DeleteKey) Reset() {
 	*x = DeleteKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3583,7 +3675,7 @@ func (x *DeleteKey) String() string {
 func (*DeleteKey) ProtoMessage() {}
 
 func (x *DeleteKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3596,7 +3688,7 @@ func (x *DeleteKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKey.ProtoReflect.Descriptor instead.
 func (*DeleteKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteKey) GetNamespace() string {
@@ -3640,7 +3732,7 @@ type InheritActor struct {
 
 func (x *InheritActor) Reset() {
 	*x = InheritActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3652,7 +3744,7 @@ func (x *InheritActor) String() string {
 func (*InheritActor) ProtoMessage() {}
 
 func (x *InheritActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3665,7 +3757,7 @@ func (x *InheritActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
 func (*InheritActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *InheritActor) GetActorId() []byte {
@@ -3714,7 +3806,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3726,7 +3818,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3739,7 +3831,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -3760,7 +3852,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3772,7 +3864,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3785,7 +3877,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -3808,7 +3900,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +3912,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +3925,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -3883,7 +3975,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +3987,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +4000,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -3999,7 +4091,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4011,7 +4103,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4024,7 +4116,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -4051,7 +4143,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4063,7 +4155,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4076,7 +4168,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -4124,7 +4216,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4136,7 +4228,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4149,7 +4241,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -4193,7 +4285,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4297,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4310,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -4246,7 +4338,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4350,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4363,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -4294,7 +4386,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4398,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4411,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -4351,7 +4443,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4363,7 +4455,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4376,7 +4468,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -4417,7 +4509,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4521,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4534,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -4500,7 +4592,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +4604,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +4617,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -4609,7 +4701,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4621,7 +4713,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4634,7 +4726,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -4676,7 +4768,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +4780,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +4793,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -4727,7 +4819,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4831,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4844,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -4797,7 +4889,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4809,7 +4901,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4822,7 +4914,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -4909,7 +5001,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +5013,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +5026,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -4959,7 +5051,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5063,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5076,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -5019,7 +5111,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5123,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5136,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -5071,7 +5163,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5175,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5188,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -5142,7 +5234,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5246,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5259,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -5222,7 +5314,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5234,7 +5326,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5247,7 +5339,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -5348,7 +5440,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5360,7 +5452,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5373,7 +5465,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -5512,7 +5604,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5524,7 +5616,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5537,7 +5629,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -5565,7 +5657,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5577,7 +5669,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5590,7 +5682,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -5611,7 +5703,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5623,7 +5715,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5636,7 +5728,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -5659,7 +5751,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5671,7 +5763,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5684,7 +5776,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -5714,7 +5806,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5726,7 +5818,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5739,7 +5831,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -5780,7 +5872,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5792,7 +5884,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5805,7 +5897,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5872,7 +5964,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5884,7 +5976,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5897,7 +5989,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5940,7 +6032,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5952,7 +6044,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5965,7 +6057,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -6014,7 +6106,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6026,7 +6118,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6039,7 +6131,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -6087,7 +6179,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6191,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6204,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -6154,7 +6246,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6166,7 +6258,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6179,7 +6271,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -6200,7 +6292,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6212,7 +6304,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6225,7 +6317,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -6248,7 +6340,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6260,7 +6352,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6273,7 +6365,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -6317,7 +6409,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6329,7 +6421,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6342,7 +6434,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -6423,7 +6515,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6527,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6540,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -6485,7 +6577,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6497,7 +6589,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6510,7 +6602,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -6552,7 +6644,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6656,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6669,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -6640,7 +6732,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6652,7 +6744,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,7 +6757,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -6692,7 +6784,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6704,7 +6796,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6717,7 +6809,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -6777,7 +6869,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +6881,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +6894,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -6881,7 +6973,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6893,7 +6985,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6906,7 +6998,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -6945,7 +7037,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6957,7 +7049,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6970,7 +7062,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -7018,7 +7110,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7030,7 +7122,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7043,7 +7135,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 // GetLoadsResponse has a row for each node that sends heartbeats.
@@ -7057,7 +7149,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7069,7 +7161,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7082,7 +7174,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -7109,7 +7201,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7121,7 +7213,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7134,7 +7226,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -7184,7 +7276,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7196,7 +7288,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7209,7 +7301,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -7262,7 +7354,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7274,7 +7366,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7287,7 +7379,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -7322,7 +7414,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7334,7 +7426,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7347,7 +7439,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -7368,7 +7460,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7380,7 +7472,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7393,7 +7485,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -7515,13 +7607,21 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06submit\x18\x02 \x01(\fR\x06submit\x12\x1a\n" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\fR\x05needs\"\x89\x01\n" +
+	"\x05needs\x18\x04 \x01(\fR\x05needs\"\xce\x01\n" +
 	"\rDetachedActor\x12\x14\n" +
 	"\x05hello\x18\x01 \x01(\fR\x05hello\x12\x1a\n" +
 	"\btemplate\x18\x02 \x01(\fR\btemplate\x12\x16\n" +
 	"\x06submit\x18\x03 \x01(\fR\x06submit\x12\x12\n" +
 	"\x04puts\x18\x04 \x03(\fR\x04puts\x12\x1a\n" +
-	"\bborrowed\x18\x05 \x01(\fR\bborrowed\"\x8c\x02\n" +
+	"\bborrowed\x18\x05 \x01(\fR\bborrowed\x12\x18\n" +
+	"\aversion\x18\x06 \x01(\rR\aversion\x12)\n" +
+	"\x04code\x18\a \x01(\v2\x15.mobula.v1.StoredCodeR\x04code\"h\n" +
+	"\n" +
+	"StoredCode\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
+	"\aaliases\x18\x04 \x01(\fR\aaliases\"\x8c\x02\n" +
 	"\rDetachedGroup\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\arequest\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12(\n" +
@@ -7989,7 +8089,7 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -8016,78 +8116,79 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(*KeyRecord)(nil),             // 22: mobula.v1.KeyRecord
 	(*Will)(nil),                  // 23: mobula.v1.Will
 	(*DetachedActor)(nil),         // 24: mobula.v1.DetachedActor
-	(*DetachedGroup)(nil),         // 25: mobula.v1.DetachedGroup
-	(*LineageRecord)(nil),         // 26: mobula.v1.LineageRecord
-	(*Command)(nil),               // 27: mobula.v1.Command
-	(*RegisterNode)(nil),          // 28: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 29: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 30: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 31: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 32: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 33: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 34: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 35: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 36: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 37: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 38: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 39: mobula.v1.DeleteKey
-	(*InheritActor)(nil),          // 40: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 41: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 42: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 43: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 44: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 45: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 46: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 47: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 48: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 49: mobula.v1.SetLayout
-	(*Split)(nil),                 // 50: mobula.v1.Split
-	(*Adopt)(nil),                 // 51: mobula.v1.Adopt
-	(*Mirror)(nil),                // 52: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 53: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 54: mobula.v1.Batch
-	(*BatchResult)(nil),           // 55: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 56: mobula.v1.LogEntry
-	(*Effect)(nil),                // 57: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 58: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 59: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 60: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 61: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 62: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 63: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 64: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 65: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 66: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 67: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 68: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 69: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 70: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 71: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 72: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 73: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 74: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 75: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 76: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 77: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 78: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 79: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 80: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 81: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 82: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 83: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 84: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 85: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 86: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 87: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 88: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 89: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 90: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 91: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 92: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 93: mobula.v1.RenewResponse
-	(Language)(0),                 // 94: mobula.v1.Language
-	(*CreatePlacementGroup)(nil),  // 95: mobula.v1.CreatePlacementGroup
-	(PlacementGroupStrategy)(0),   // 96: mobula.v1.PlacementGroupStrategy
+	(*StoredCode)(nil),            // 25: mobula.v1.StoredCode
+	(*DetachedGroup)(nil),         // 26: mobula.v1.DetachedGroup
+	(*LineageRecord)(nil),         // 27: mobula.v1.LineageRecord
+	(*Command)(nil),               // 28: mobula.v1.Command
+	(*RegisterNode)(nil),          // 29: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 30: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 31: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 32: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 33: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 34: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 35: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 36: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 37: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 38: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 39: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 40: mobula.v1.DeleteKey
+	(*InheritActor)(nil),          // 41: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 42: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 43: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 44: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 45: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 46: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 47: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 48: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 49: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 50: mobula.v1.SetLayout
+	(*Split)(nil),                 // 51: mobula.v1.Split
+	(*Adopt)(nil),                 // 52: mobula.v1.Adopt
+	(*Mirror)(nil),                // 53: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 54: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 55: mobula.v1.Batch
+	(*BatchResult)(nil),           // 56: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 57: mobula.v1.LogEntry
+	(*Effect)(nil),                // 58: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 59: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 60: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 61: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 62: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 63: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 64: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 65: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 66: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 67: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 68: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 69: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 70: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 71: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 72: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 73: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 74: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 75: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 76: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 77: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 78: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 79: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 80: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 81: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 82: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 83: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 84: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 85: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 86: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 87: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 88: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 89: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 90: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 91: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 92: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 93: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 94: mobula.v1.RenewResponse
+	(Language)(0),                 // 95: mobula.v1.Language
+	(*CreatePlacementGroup)(nil),  // 96: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 97: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
@@ -8097,7 +8198,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	20,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
 	21,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
 	22,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	26,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	27,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
 	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
 	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
 	15,  // 10: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
@@ -8107,7 +8208,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	16,  // 14: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
 	13,  // 15: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 16: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	94,  // 17: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	95,  // 17: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
 	12,  // 18: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
 	13,  // 19: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 20: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
@@ -8115,138 +8216,139 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	13,  // 22: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
 	12,  // 23: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
 	19,  // 24: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	94,  // 25: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	95,  // 26: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	12,  // 27: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	95,  // 28: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	28,  // 29: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	29,  // 30: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	30,  // 31: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	31,  // 32: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	32,  // 33: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	33,  // 34: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	34,  // 35: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	35,  // 36: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	36,  // 37: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	37,  // 38: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	38,  // 39: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	39,  // 40: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	41,  // 41: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	42,  // 42: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	43,  // 43: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	45,  // 44: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	49,  // 45: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	50,  // 46: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	51,  // 47: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	52,  // 48: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	40,  // 49: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	12,  // 50: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 51: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	16,  // 52: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 53: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 54: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 55: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	94,  // 56: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 57: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 58: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 59: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 60: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 61: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 62: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	21,  // 63: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 64: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 65: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	26,  // 66: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 67: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	44,  // 68: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 69: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	46,  // 70: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	48,  // 71: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	47,  // 72: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	64,  // 73: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 74: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	44,  // 75: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 76: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	27,  // 77: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	12,  // 78: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	53,  // 79: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	54,  // 80: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 81: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	58,  // 82: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	59,  // 83: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	60,  // 84: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	53,  // 85: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	44,  // 86: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	47,  // 87: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	63,  // 88: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 89: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	61,  // 90: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	62,  // 91: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	57,  // 92: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	65,  // 93: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	74,  // 94: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	54,  // 95: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	55,  // 96: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 97: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 98: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 99: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 100: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 101: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 102: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 103: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	74,  // 104: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 105: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 106: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 107: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 108: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	57,  // 109: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	44,  // 110: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 111: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 112: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 113: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 114: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	16,  // 115: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	83,  // 116: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 117: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 118: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	85,  // 119: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	96,  // 120: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 121: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	16,  // 122: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	83,  // 123: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	89,  // 124: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 125: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 126: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 127: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	66,  // 128: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	68,  // 129: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	70,  // 130: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	72,  // 131: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	75,  // 132: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	77,  // 133: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	79,  // 134: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	81,  // 135: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	84,  // 136: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	87,  // 137: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	90,  // 138: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	92,  // 139: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	67,  // 140: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	69,  // 141: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	71,  // 142: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	73,  // 143: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	76,  // 144: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	78,  // 145: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	80,  // 146: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	82,  // 147: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	86,  // 148: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	88,  // 149: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	91,  // 150: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	93,  // 151: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	140, // [140:152] is the sub-list for method output_type
-	128, // [128:140] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	95,  // 25: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	25,  // 26: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
+	96,  // 27: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	12,  // 28: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	96,  // 29: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	29,  // 30: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	30,  // 31: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	31,  // 32: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	32,  // 33: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	33,  // 34: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	34,  // 35: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	35,  // 36: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	36,  // 37: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	37,  // 38: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	38,  // 39: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	39,  // 40: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	40,  // 41: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	42,  // 42: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	43,  // 43: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	44,  // 44: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	46,  // 45: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	50,  // 46: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	51,  // 47: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	52,  // 48: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	53,  // 49: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	41,  // 50: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	12,  // 51: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 52: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	16,  // 53: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 54: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 55: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 56: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	95,  // 57: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 58: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 59: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 60: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 61: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 62: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 63: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	21,  // 64: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 65: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 66: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	27,  // 67: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 68: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	45,  // 69: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 70: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	47,  // 71: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	49,  // 72: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	48,  // 73: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	65,  // 74: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 75: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	45,  // 76: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 77: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	28,  // 78: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	12,  // 79: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	54,  // 80: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	55,  // 81: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 82: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	59,  // 83: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	60,  // 84: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	61,  // 85: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	54,  // 86: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	45,  // 87: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	48,  // 88: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	64,  // 89: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 90: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	62,  // 91: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	63,  // 92: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	58,  // 93: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	66,  // 94: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	75,  // 95: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	55,  // 96: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	56,  // 97: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 98: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 99: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 100: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 101: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 102: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 103: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 104: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	75,  // 105: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 106: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 107: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 108: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 109: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	58,  // 110: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	45,  // 111: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 112: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 113: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 114: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 115: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	16,  // 116: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	84,  // 117: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 118: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 119: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	86,  // 120: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	97,  // 121: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 122: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	16,  // 123: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	84,  // 124: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	90,  // 125: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 126: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 127: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 128: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	67,  // 129: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	69,  // 130: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	71,  // 131: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	73,  // 132: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	76,  // 133: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	78,  // 134: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	80,  // 135: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	82,  // 136: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	85,  // 137: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	88,  // 138: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	91,  // 139: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	93,  // 140: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	68,  // 141: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	70,  // 142: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	72,  // 143: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	74,  // 144: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	77,  // 145: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	79,  // 146: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	81,  // 147: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	83,  // 148: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	87,  // 149: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	89,  // 150: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	92,  // 151: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	94,  // 152: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	141, // [141:153] is the sub-list for method output_type
+	129, // [129:141] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -8265,7 +8367,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Record_Key)(nil),
 		(*Record_Lineage)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[17].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[18].OneofWrappers = []any{
 		(*Command_RegisterNode)(nil),
 		(*Command_DrainNode)(nil),
 		(*Command_MarkNodeDead)(nil),
@@ -8288,12 +8390,12 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_Mirror)(nil),
 		(*Command_InheritActor)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[47].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[48].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[54].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[55].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -8302,14 +8404,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[62].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   84,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -378,18 +378,34 @@ class Will(_message.Message):
     def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ...) -> None: ...
 
 class DetachedActor(_message.Message):
-    __slots__ = ("hello", "template", "submit", "puts", "borrowed")
+    __slots__ = ("hello", "template", "submit", "puts", "borrowed", "version", "code")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     PUTS_FIELD_NUMBER: _ClassVar[int]
     BORROWED_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
     hello: bytes
     template: bytes
     submit: bytes
     puts: _containers.RepeatedScalarFieldContainer[bytes]
     borrowed: bytes
-    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ..., borrowed: _Optional[bytes] = ...) -> None: ...
+    version: int
+    code: StoredCode
+    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ..., borrowed: _Optional[bytes] = ..., version: _Optional[int] = ..., code: _Optional[_Union[StoredCode, _Mapping]] = ...) -> None: ...
+
+class StoredCode(_message.Message):
+    __slots__ = ("digest", "size", "value", "aliases")
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    SIZE_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    ALIASES_FIELD_NUMBER: _ClassVar[int]
+    digest: bytes
+    size: int
+    value: bytes
+    aliases: bytes
+    def __init__(self, digest: _Optional[bytes] = ..., size: _Optional[int] = ..., value: _Optional[bytes] = ..., aliases: _Optional[bytes] = ...) -> None: ...
 
 class DetachedGroup(_message.Message):
     __slots__ = ("request", "namespace", "owner", "bundle_nodes", "request_with_selectors")
