@@ -130,3 +130,34 @@ func (a Actor) Restarting(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e.Hint = "max_task_retries lets such calls run again, at least once"
 	return e
 }
+
+// Disconnected is the error of a call without retries that was in flight when the connection to a live actor closed.
+func (a Actor) Disconnected(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
+	return a.Identify(&mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Cause: cause,
+		Message: "actor " + a.String() + " is alive, but the connection closed while the call was with it: " + cause.GetMessage(),
+		Hint:    "max_task_retries lets such calls run again, at least once",
+	})
+}
+
+// Unreachable is the error of a call that has waited too long for a connection to an actor that may be alive.
+func (a Actor) Unreachable(why error) *mobulav1.ErrorValue {
+	return a.Identify(&mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Message: "actor " + a.String() + " cannot be reached: " + why.Error(),
+		Hint:    "check the network between the caller's node and the actor's node, and call the actor again",
+	})
+}
+
+// Recorded is the death that the control plane has recorded for the actor.
+func (a Actor) Recorded(record *mobulav1.ActorRecord) *mobulav1.ErrorValue {
+	message := record.GetCause().GetMessage()
+	if record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
+		return a.errorOf(mobulav1.ErrorReason_ERROR_REASON_UNSPECIFIED, "is dead: ", message)
+	}
+	e := a.ProcessDied(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: message, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED})
+	if record.GetMaxRestarts() == 0 {
+		e.Hint = "set max_restarts to restart an actor after such a death"
+	}
+	return e
+}

@@ -53,6 +53,8 @@ type Class struct {
 	Capacity int
 	// Detached means that an actor outlives its driver.
 	Detached bool
+	// remote means that another node owns the actors, and applies their real options.
+	remote bool
 	// OutOfOrder means that a call need not wait for earlier calls whose arguments are missing.
 	OutOfOrder bool
 }
@@ -185,6 +187,10 @@ func (l *Machine) actorStarted(a *Actor, x *Executor) {
 	a.state, a.executor, a.restartTask = Alive, x, nil
 	x.actors = append(x.actors, a)
 	l.emit(Effect{Kind: ActorStarted, Actor: a, Executor: x})
+	if x.remote {
+		a.route = a.incarnation
+		l.Routing().RefuseQueued(a, l.cfg.FromPeer, l.now)
+	}
 	killed := a.killedStart
 	if a.killedStart = (killedStart{}); killed.executor == x {
 		l.KillActor(a, killed.cause, true, l.now)
@@ -287,7 +293,9 @@ func (l *Machine) crashed(a *Actor, cause *mobulav1.ErrorValue) {
 	if a.restarts > 0 {
 		a.restarts--
 	}
-	l.interruptCalls(a, cause)
+	l.Routing().takeBackCalls(a, cause)
+	l.Routing().requeueReturned(a, a.Record.Identity().Restarting)
+	l.Routing().RefuseQueued(a, l.cfg.FromPeer, l.now)
 	l.emit(Effect{Kind: ActorCrashed, Actor: a, Error: cause})
 	l.emit(Effect{Kind: RestartActor, Actor: a})
 }

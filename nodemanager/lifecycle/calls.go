@@ -27,6 +27,9 @@ type calls struct {
 	inFlight        []*Task // calls at the executor, oldest first
 	paused          []*Task // calls that wait for their retry, in the order of their failures
 	next            int     // position of the round robin in queues
+	route           uint32  // the incarnation that the calls at a remote executor name
+	returned        int     // how many calls of inFlight a remote executor has returned; they stay there to keep their order
+	outdated        bool    // the remote executor refuses the route, so no call is sent
 	pruneAt         int     // the number of queues at which the empty ones are deleted
 }
 
@@ -58,14 +61,6 @@ func (c *calls) Calls() iter.Seq[*Task] {
 func (c *calls) HasQueued(caller Caller) bool {
 	q := c.byCaller[caller]
 	return q != nil && !q.empty() || !c.front.empty() || !c.reconstructions.empty()
-}
-
-// HasQueuedFrom reports whether calls of a caller wait to be sent, including its retried calls.
-func (c *calls) HasQueuedFrom(caller Caller, callerOf func(*Task) Caller) bool {
-	if q := c.byCaller[caller]; q != nil && !q.empty() {
-		return true
-	}
-	return slices.ContainsFunc(c.front.tasks[c.front.head:], func(t *Task) bool { return t != nil && t.phase != done && callerOf(t) == caller })
 }
 
 // Capacity returns how many calls the actor may run at the same time.
@@ -174,6 +169,11 @@ func (c *calls) CallerGone(caller Caller) {
 
 // Call queues a call and reports whether the actor accepted it. A call that is not accepted has failed.
 func (l *Machine) Call(a *Actor, caller Caller, t *Task, now int64) bool {
+	return l.queueCall(a, caller, t, t.retriesAt(a), now)
+}
+
+// queueCall is Call with the number of retries that the call has on this node.
+func (l *Machine) queueCall(a *Actor, caller Caller, t *Task, retries int32, now int64) bool {
 	l.now = now
 	if a.state == Dead {
 		l.fail(t, a.DeathError(mobulav1.Execution_EXECUTION_NOT_EXECUTED))
@@ -183,8 +183,7 @@ func (l *Machine) Call(a *Actor, caller Caller, t *Task, now int64) bool {
 		l.fail(t, a.pendingLimitError())
 		return false
 	}
-	t.actor = a
-	t.retries = t.MaxRetries()
+	t.actor, t.retries = a, retries
 	a.of(caller).push(t)
 	a.waiting++
 	if t.missing == 0 {
@@ -302,6 +301,9 @@ func (q *queue) moveTo(a *Actor) []*Task {
 
 // sendCalls sends the calls that may run to the actor's executor. It keeps each caller's order and serves the callers round-robin.
 func (l *Machine) sendCalls(a *Actor) {
+	if a.outdated && !l.Routing().renewRoute(a) {
+		return
+	}
 	if a.state != Alive || a.executor.disconnected || a.executor.onlyCallsLeft && (a.Movable() || a.Remote()) {
 		return
 	}
@@ -369,8 +371,11 @@ func (l *Machine) failCalls(a *Actor) {
 	c := a.calls
 	a.calls = calls{}
 	for _, t := range c.inFlight {
+		if t.phase == done { // stopped after a remote executor had returned it
+			continue
+		}
 		execution := mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
-		if l.unassign(t) {
+		if t.executor == nil && t.Extra.interruption == nil || l.unassign(t) {
 			execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
 		}
 		l.fail(t, a.DeathError(execution))
@@ -382,34 +387,6 @@ func (l *Machine) failCalls(a *Actor) {
 			}
 		}
 	}
-}
-
-// interruptCalls handles the calls that a dead executor had. Calls that never reached it or have retries left return to the front of the
-// queue. The others fail with an unknown outcome.
-func (l *Machine) interruptCalls(a *Actor, cause *mobulav1.ErrorValue) {
-	inFlight := a.inFlight
-	a.inFlight = nil
-	var again []*Task
-	for _, t := range inFlight {
-		neverSent := l.unassign(t)
-		switch stopped := t.Stopped(); {
-		case neverSent && stopped != nil:
-			l.fail(t, stopped)
-			continue
-		case !neverSent && !t.mayRetry():
-			l.fail(t, a.Record.Identity().Restarting(cause))
-			continue
-		}
-		if !neverSent {
-			if t.retries > 0 {
-				t.retries--
-			}
-			l.nextAttempt(t, cause)
-		}
-		again = append(again, t)
-	}
-	a.waiting += len(again)
-	a.front = queue{tasks: append(a.requeueReconstructions(again), a.front.tasks[a.front.head:]...)}
 }
 
 // without removes v from a list. It is fastest when v is the first element, which is the usual case.

@@ -74,7 +74,7 @@ func (l *Machine) DriverGone(j *Job) {
 
 // JobDetached stops the work that does not outlive the driver. actors and tasks are all those of the job.
 func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64) {
-	gone := j.endError()
+	gone := j.EndError()
 	j.driverless = true
 	l.OwnerGone(actors, tasks, gone, now)
 }
@@ -97,14 +97,14 @@ func (l *Machine) OwnerGone(actors []*Actor, tasks []*Task, gone *mobulav1.Error
 func (l *Machine) JobEnding(j *Job, actors []*Actor, now int64) {
 	j.ended = true
 	for _, a := range actors {
-		l.TerminateActor(a, j.endError(), false, now)
+		l.TerminateActor(a, j.EndError(), false, now)
 	}
 }
 
 // JobGone fails all tasks of a job that the scheduler has or that are paused.
 func (l *Machine) JobGone(j *Job, now int64) {
 	l.now = now
-	gone := j.endError()
+	gone := j.EndError()
 	for _, s := range l.sched.JobGone(j.sched, now) {
 		t := taskOf(s)
 		if t == nil || t.phase == done {
@@ -130,8 +130,8 @@ func (l *Machine) detachedActorDied(a *Actor) {
 	}
 }
 
-// endError returns the error for work that is stopped because its job has finished or lost its driver.
-func (j *Job) endError() *mobulav1.ErrorValue {
+// EndError returns the error for work that is stopped because its job has finished or lost its driver.
+func (j *Job) EndError() *mobulav1.ErrorValue {
 	why := cmp.Or(j.StopReason, fmt.Sprintf("the driver of job %v has exited", j.Record))
 	if j.driverless {
 		why = fmt.Sprintf("job %v finished when its last detached actor died", j.Record)

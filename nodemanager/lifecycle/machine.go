@@ -17,6 +17,8 @@ type Config struct {
 	LeftoverCallGrace int64
 	// NewExtra allocates an Extra, which lets the node manager embed it in a larger record. Nil means new(Extra).
 	NewExtra func() *Extra
+	// FromPeer reports whether a remote node has sent a call. That node alone retries the call. Nil means that there are no remote nodes.
+	FromPeer func(call *Task) bool
 }
 
 // Machine is the lifecycle state machine. The node manager reports one event at a time, and applies its effects in order before the next
@@ -34,6 +36,9 @@ type Machine struct {
 func New(cfg Config) *Machine {
 	if cfg.NewExtra == nil {
 		cfg.NewExtra = func() *Extra { return new(Extra) }
+	}
+	if cfg.FromPeer == nil {
+		cfg.FromPeer = func(*Task) bool { return false }
 	}
 	return &Machine{cfg: cfg, sched: cfg.Scheduler}
 }
@@ -91,6 +96,9 @@ const (
 	Retry
 	// AwaitPermit: report PermitDue for Executor after Delay.
 	AwaitPermit
+	// Reroute: the remote node of Actor has returned all calls that it had, and their route is outdated. Report MoveCalls, or Suspend if
+	// another node owns the actor.
+	Reroute
 )
 
 // Effect is an action that the node manager must perform.

@@ -114,34 +114,9 @@ func (l *Machine) FailForwarded(j *Job, tasks []*Task, now int64) {
 	l.now = now
 	for _, t := range tasks {
 		if t.phase != done && t.Spec.Kind != Call {
-			e := t.stoppedError(j.endError())
+			e := t.stoppedError(j.EndError())
 			l.unassign(t)
 			l.fail(t, e)
 		}
 	}
-}
-
-// remoteClass is the class of every actor that another node owns. The owner applies the actor's real options.
-var remoteClass = Class{Capacity: Window}
-
-// InitRemote initializes the local record of an actor that another node owns, for callers on this node. If x is nil, the actor starts
-// out suspended.
-func (a *Actor) InitRemote(x *Executor, record ActorRecord) {
-	a.Record, a.class, a.state, a.incarnation, a.executor = record, &remoteClass, Alive, 1, x
-	if x == nil {
-		a.state = Restarting
-		return
-	}
-	x.actors = append(x.actors, a)
-}
-
-// Remote reports whether another node owns the actor and decides about its restarts and death.
-func (a *Actor) Remote() bool { return a.class == &remoteClass }
-
-// RemoteActorReleased records that no caller on this node can call a remote actor any more. The actor must have no calls.
-func (l *Machine) RemoteActorReleased(a *Actor) {
-	if a.state == Alive {
-		a.executor.actors = without(a.executor.actors, a)
-	}
-	a.state, a.executor = Dead, nil
 }

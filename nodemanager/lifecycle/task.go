@@ -105,6 +105,8 @@ type Extra struct {
 	LineageOrder uint64
 	stopped      *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
 	remoteOwner  *RemoteOwner         // set if the task descends from a detached actor through a peer
+	interruption *mobulav1.ErrorValue // why a call that awaits a new route was interrupted; nil if it has not started
+	returned     mobulav1.CallReturn  // why a peer's call goes back to that peer
 	suspected    int32                // see attempts
 	oomKills     int32
 	pause        pauseState
@@ -170,9 +172,12 @@ func (t *Task) Attempt() uint32 { return t.attempt }
 func (t *Task) MayRunAgain() bool { return t.MaxRetries() != 0 }
 
 // MaxRetries returns how many times the task may be retried; -1 means no limit. A call without its own setting uses that of its actor.
-func (t *Task) MaxRetries() int32 {
-	if t.Spec.InheritRetries && t.actor != nil {
-		return t.actor.class.CallRetries
+func (t *Task) MaxRetries() int32 { return t.retriesAt(t.actor) }
+
+// retriesAt is MaxRetries for a call of a, which may be nil.
+func (t *Task) retriesAt(a *Actor) int32 {
+	if t.Spec.InheritRetries && a != nil {
+		return a.class.CallRetries
 	}
 	return t.Spec.Retries
 }
@@ -406,6 +411,11 @@ func (l *Machine) Failed(t *Task, e *mobulav1.ErrorValue, again bool, now int64)
 
 // retry runs a task again after an error that its options declare retryable.
 func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
+	if t.Spec.Kind == Call && l.cfg.FromPeer(t) {
+		l.Routing().returnCall(t, mobulav1.CallReturn_CALL_RETURN_RETRYABLE, e)
+		l.sendCalls(t.actor)
+		return
+	}
 	if t.retries > 0 {
 		t.retries--
 	}

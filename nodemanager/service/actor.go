@@ -28,12 +28,12 @@ type actor struct {
 	spec         actorSpec
 	checkpoint   actorCheckpoint
 	lineage      actorLineage
-	route        actorRoute
+	alias        actorAliases
+	hostLoss     actorHostLoss
 	awaitingPull []pendingRun // calls whose arguments are being pulled, and the calls behind them
 
 	deathRecordedByPeer bool // another node reports the actor's death to the control plane
 	retained            bool // the node holds handle, because the actor is detached
-	drained             bool // the actor's node was drained or shut down, so its next restart does not count
 	killed              bool // a client has killed the actor
 	persisted           bool // the actor is durable, and its spec was offered to the control plane
 }
@@ -49,6 +49,12 @@ type actorSpec struct {
 	code       *mobulav1.StoredCode // set once the control plane has the actor's large code
 	awaitsCode bool                 // the constructor waits for that, and storing has not begun
 	codeIsNew  bool                 // this node has stored the code, with an incomplete spec
+}
+
+// actorHostLoss is what the owner of an actor knows about the loss of the actor's host.
+type actorHostLoss struct {
+	drained bool       // the host was drained or shut down, so the next restart does not count
+	fence   *linkFence // set while the previous incarnation may still run there; the next incarnation waits for it
 }
 
 // actorCheckpoint is the state that an actor has saved.
@@ -134,14 +140,38 @@ func (a *actor) leaveDeathToPeer() { a.deathRecordedByPeer = true }
 func (a *actor) noteKill(allowRestart bool) { a.killed = a.killed || !allowRestart }
 
 // noteHostLost notes whether the peer of a closed link, which hosted the actor, was drained or shut down.
-func (a *actor) noteHostLost(l *link) { a.drained = l.Spares(&a.Actor) }
+func (a *actor) noteHostLost(l *link) { a.hostLoss.drained = l.Spares(&a.Actor) }
 
 // takeCauseKind returns why the current incarnation has died. A drain explains only one death, and never the final one.
 func (a *actor) takeCauseKind(final bool) mobulav1.CauseKind {
-	drained := a.drained
-	a.drained = false
+	drained := a.hostLoss.drained
+	a.hostLoss.drained = false
 	if drained && !final {
 		return mobulav1.CauseKind_CAUSE_KIND_DRAINED
 	}
 	return mobulav1.CauseKind_CAUSE_KIND_CRASHED
+}
+
+// newRemoteActor returns a record of an actor that another node owns.
+func newRemoteActor(aid id.Actor, j *job, handle *ownership.Object, class string) *actor {
+	a := &actor{id: aid, job: j, handle: handle, tmpl: &template{
+		job: j, name: class, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: &mobulav1.Template{Class: class}, options: new(mobulav1.Options),
+	}}
+	a.InitRemote(a)
+	return a
+}
+
+// learnIdentity records the id and the name that a remote actor's own node has reported.
+func (a *actor) learnIdentity(aid id.Actor, name string) { a.id, a.name = aid, name }
+
+// mayRunElsewhere reports whether the actor is dead only as far as this node knows. It has stopped because this node lost its owner or its
+// job, and another node may restart it. Or this node has released it, and it runs until its host has no handle either.
+func (a *actor) mayRunElsewhere() bool {
+	if a.Remote() || a.State() != lifecycle.Dead {
+		return false
+	}
+	death := a.Death()
+	cutOff := death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED || death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST ||
+		death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED || a.lostItsOwner(death)
+	return a.LivesRemotely() || cutOff && a.Movable() && !a.killed && a.job.driverLink != nil
 }

@@ -34,14 +34,15 @@ type actorTable struct {
 	tasks     *taskTable
 
 	remote         checkpointPuller
-	remoteActors   actorPeers
 	lineageRecords recordRevoker
 	durable        actorPersister
 	fencer         ownerWaiter
 	resolver       holderFinder
+	router         remoteCaller
 
-	byID map[id.Actor]*actor
-	dead []*actor // recently dead actors for listings, the newest last
+	byID        map[id.Actor]*actor
+	peerAliases map[id.Actor]id.Actor // the actors for which the aliases of other nodes stand
+	dead        []*actor              // recently dead actors for listings, the newest last
 
 	created chan struct{} // has room for one signal; see creations
 }
@@ -54,12 +55,12 @@ type checkpointPuller interface {
 	pullError(o *ownership.Object) *mobulav1.ErrorValue
 }
 
-// actorPeers handles actors that a peer owns or hosts.
-type actorPeers interface {
-	add(aid id.Actor, handle *ownership.Object, class string) *actor
-	forwardKill(s *session, m *mobulav1.KillActor, aid id.Actor) bool
-	queueDeathNotice(a *actor, death *mobulav1.ErrorValue)
-	redirectCalls(previous, next *actor, options *mobulav1.Options, cause *mobulav1.ErrorValue)
+// remoteCaller sends calls and kills to the actors of other nodes. The callRouter implements it.
+type remoteCaller interface {
+	callee(j *job, aid id.Actor, handle *ownership.Object, class string) *actor
+	queued(a *actor)
+	kill(a *actor, m *mobulav1.KillActor)
+	killUpstream(s *session, m *mobulav1.KillActor, aid id.Actor) bool
 }
 
 // recordRevoker deletes the lineage record of an actor that a new owner must not create again.
@@ -102,9 +103,6 @@ func (ab *actorTable) set(key id.Actor, v *actor) { ab.byID[key] = v }
 // sortedIDs returns the keys of all entries in order.
 func (ab *actorTable) sortedIDs() []id.Actor { return sortedIDs(ab.byID) }
 
-// unset removes the entry with that id.
-func (ab *actorTable) unset(key id.Actor) { delete(ab.byID, key) }
-
 // values yields the actor of every entry in no particular order. An actor with aliases is yielded more than once.
 func (ab *actorTable) values() iter.Seq[*actor] { return maps.Values(ab.byID) }
 
@@ -117,9 +115,7 @@ func (ab *actorTable) creations() <-chan struct{} { return ab.created }
 // create adds an actor to the table and schedules its constructor.
 func (ab *actorTable) create(t *task) {
 	before := ab.byID[t.id()]
-	// Calls may wait on this node for the next incarnation of a lost node's actor. Only the driver's node starts that incarnation itself.
-	awaited := before != nil && before.Remote() && before.State() == lifecycle.Restarting && before.handle == t.object() && (t.from.link != nil || t.tmpl.job.driverLink != nil)
-	if before != nil && before.State() != lifecycle.Dead && !awaited && (t.from.link == nil && !t.HasRun() || !before.Remote()) {
+	if before != nil && before.State() != lifecycle.Dead && !before.Remote() {
 		ab.tasks.fail(t, t.invalid("a live actor has the same id as the task"))
 		return
 	}
@@ -132,10 +128,8 @@ func (ab *actorTable) create(t *task) {
 	case ab.created <- struct{}{}:
 	default:
 	}
-	if awaited {
-		defer ab.remoteActors.redirectCalls(before, a, o, routeLost())
-	} else if before != nil && before.State() != lifecycle.Dead {
-		a.route.continueFrom(before)
+	if before != nil && before.Remote() {
+		ab.inheritAliases(before, a)
 	}
 	ab.templates.retain(a.tmpl)
 	if a.namespace == "" {
@@ -169,37 +163,62 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		ab.tasks.fail(t, t.invalid(err.Error()))
 		return
 	}
-	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
-	if placeholder := s.reconnection.queueCall(aid, t); placeholder != nil {
-		a, handle = placeholder, placeholder.handle
-	} else if a == nil && handle != nil {
-		a = ab.remoteActors.add(aid, handle, t.tmpl.frame.GetClass())
-	} else if a != nil && a.route.previous != nil {
-		a = a.callTarget(ab.lifecycle, t.caller(m))
+	if s.link != nil {
+		ab.callFromPeer(s.link, ab.byID[aid], t, m)
+		return
 	}
-	switch {
-	case handle == nil:
-		ab.tasks.fail(t, unknownActor(aid))
-		return
-	case a == nil && handle.Value() != nil && handle.Value().Failed: // The actor was never added, because its options were refused.
-		cause := errorvalue.Decode(handle.Value().Encoded)
-		ab.tasks.fail(t, &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: "the actor was not created: " + cause.GetMessage(), Cause: cause,
-			Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED, ActorId: aid[:], Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		})
-		return
-	case a == nil:
-		ab.tasks.fail(t, unknownActor(aid))
-		return
-	case returnsToOwner(a, t, m):
-		t.markReturned()
-		ab.tasks.fail(t, callDecline())
-		return
+	a := s.reconnection.queueCall(aid, t)
+	if a == nil {
+		var refusal *mobulav1.ErrorValue
+		if a, refusal = ab.callee(s, aid, t.tmpl.frame.GetClass()); refusal != nil {
+			ab.tasks.fail(t, refusal)
+			return
+		}
 	}
 	if ab.lifecycle.Call(&a.Actor, t.caller(m), &t.Task, ab.loop.now()) {
 		ab.dir.Retain(a.handle) // A call holds the actor until the call has finished.
 	}
+	if a.Remote() {
+		ab.router.queued(a)
+	}
 	ab.loop.applyLifecycleEffects()
+}
+
+// callFromPeer queues a peer's call, or refuses it. The peer has checked that its client may call the actor.
+func (ab *actorTable) callFromPeer(l *link, a *actor, t *task, m *mobulav1.Submit) {
+	var callee *lifecycle.Actor
+	if a != nil && !l.replaced && string(a.id[:]) == string(m.GetActorId()) { // The peer must learn what an alias stands for.
+		callee = &a.Actor
+	}
+	if ab.lifecycle.Routing().PeerCall(callee, t.caller(m), &t.Task, m, ab.loop.now()) {
+		ab.dir.Retain(a.handle)
+	}
+	ab.loop.applyLifecycleEffects()
+}
+
+// callee returns the record at which a client's call must be queued, or else the call's error. The id is enough, because a
+// handle may have travelled as plain bytes.
+func (ab *actorTable) callee(s *session, aid id.Actor, class string) (*actor, *mobulav1.ErrorValue) {
+	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
+	switch {
+	case a == nil && handle != nil && !isBorrowed(handle):
+		if v := handle.Value(); v != nil && v.Failed { // The actor was never added, because its options were refused.
+			return nil, notCreated(aid, handle)
+		}
+		return nil, unknownActor(aid)
+	case a == nil && handle == nil && ab.cfg.Network == nil:
+		return nil, unknownActor(aid)
+	}
+	return ab.router.callee(s.job, aid, handle, class), nil
+}
+
+// notCreated returns the error of a call to an actor whose creation was refused.
+func notCreated(aid id.Actor, handle *ownership.Object) *mobulav1.ErrorValue {
+	cause := errorvalue.Decode(handle.Value().Encoded)
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: "the actor was not created: " + cause.GetMessage(), Cause: cause,
+		Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED, ActorId: aid[:], Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+	}
 }
 
 // releaseHandle drops the node's hold on a detached actor.
@@ -227,16 +246,13 @@ func (ab *actorTable) remove(aid id.Actor, a *actor) {
 
 // handleDropped is called when no handle of an actor and no call to it is left.
 func (ab *actorTable) handleDropped(a *actor) {
-	if a != nil && a.route.previous != nil {
-		a.route.dropPrevious(ab.lifecycle)
-	}
 	switch {
 	case a == nil:
 		return
-	case a.route.alias != nil:
-		ab.remove(a.id, a.route.alias)
+	case a.alias.target != nil:
+		ab.remove(a.id, a.alias.target)
 		a.leaveAliases()
-		ab.dir.Drop(a.route.alias.handle)
+		ab.dir.Drop(a.alias.target.handle)
 		return
 	case a.State() == lifecycle.Dead:
 		ab.remove(a.id, a)
@@ -268,9 +284,6 @@ func (ab *actorTable) onDead(a *actor, death *mobulav1.ErrorValue) {
 		ab.remove(a.id, a)
 	}
 	ab.releaseHandle(a)
-	if a.creation.from.link != nil {
-		ab.remoteActors.queueDeathNotice(a, death)
-	}
 }
 
 // restart runs the constructor of an actor's next incarnation.
@@ -279,7 +292,7 @@ func (ab *actorTable) restart(a *actor) {
 		return
 	}
 	t := ab.tasks.newRestart(a)
-	if f := a.route.fence; f != nil {
+	if f := a.hostLoss.fence; f != nil {
 		f.delay(t)
 	}
 	ab.lifecycle.ScheduleRestart(&a.Actor, &t.Task, ab.loop.now())
@@ -303,9 +316,19 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
-	if handle != nil && a != nil && a.id != aid { // Only this node knows the alias.
+	if a != nil { // Only this node knows what an alias stands for.
 		aid, handle, m.ActorId = a.id, a.handle, a.id[:]
 	}
+	if s.link == nil {
+		if callee, _ := ab.callee(s, aid, ""); callee != nil && callee.Remote() {
+			if ab.router.kill(callee, m); !m.GetNoRestart() {
+				return nil
+			}
+		} else if callee != nil { // The id may be another node's alias of this node's actor.
+			a, aid, handle, m.ActorId = callee, callee.id, callee.handle, callee.id[:]
+		}
+	}
+	// A final kill also follows the holds to the owner, which would otherwise restart the actor if the host were lost at once.
 	if handle == nil || ownerLost(handle) && !m.GetNoRestart() {
 		return nil
 	}
@@ -317,12 +340,20 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 	} else if a != nil {
 		a.noteKill(!m.GetNoRestart())
 	}
-	if ab.remoteActors.forwardKill(s, m, aid) || a == nil || a.State() == lifecycle.Dead {
-		return nil
+	if !ab.router.killUpstream(s, m, aid) && a != nil && !a.Remote() {
+		ab.kill(a, m)
 	}
+	return nil
+}
+
+// kill kills the current incarnation of an actor that this node owns or hosts.
+func (ab *actorTable) kill(a *actor, m *mobulav1.KillActor) {
+	if a.State() == lifecycle.Dead {
+		return
+	}
+	a.noteKill(!m.GetNoRestart())
 	ab.lifecycle.KillActor(&a.Actor, a.Identity().Killed(), !m.GetNoRestart(), ab.loop.now())
 	ab.loop.applyLifecycleEffects()
-	return nil
 }
 
 // dropFromWorker tells a worker to drop a dead actor, which cancels the contexts of the actor's running calls. If those calls do not return in
@@ -353,11 +384,11 @@ func (ab *actorTable) dropSpec(a *actor) {
 	ab.templates.release(a.tmpl)
 }
 
-// ofJob returns the actors of a job, in the order of their ids.
+// ofJob returns the actors of a job that this node owns or hosts, in the order of their ids.
 func (ab *actorTable) ofJob(j *job) []*lifecycle.Actor {
 	var actors []*lifecycle.Actor
 	for _, aid := range sortedIDs(ab.byID) {
-		if a := ab.byID[aid]; a.job == j && a.id == aid { // Otherwise the entry is an alias.
+		if a := ab.byID[aid]; a.job == j && a.id == aid && !a.Remote() { // An entry with another id is an alias.
 			actors = append(actors, &a.Actor)
 		}
 	}

@@ -166,8 +166,12 @@ func (ab *actorTable) aliasTo(a, target *actor) {
 	ab.dir.Retain(target.handle)
 	ab.releaseHandle(a)
 	ab.byID[a.id] = target
-	for range ab.lifecycle.RedirectCalls(&a.Actor, &target.Actor, &mobulav1.ErrorValue{Message: "another actor of that name is used"}, ab.loop.now()) {
-		ab.dir.Retain(target.handle) // Each redirected call now holds the target.
+	ab.lifecycle.Routing().RefuseQueued(&a.Actor, func(call *lifecycle.Task) bool { return taskBehind(call).forwardedHere() }, ab.loop.now())
+	ab.announceToHolders(a.handle)
+	callee := ab.router.callee(a.job, target.id, target.handle, target.tmpl.name)
+	defer ab.router.queued(callee)
+	for range ab.lifecycle.RedirectCalls(&a.Actor, &callee.Actor, &mobulav1.ErrorValue{Message: "another actor of that name is used"}, ab.loop.now()) {
+		ab.dir.Retain(callee.handle) // Each redirected call now holds the target.
 		ab.dir.Drop(a.handle)
 	}
 	ab.objects.resolve(t.object(), emptyValue())

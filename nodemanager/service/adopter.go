@@ -10,6 +10,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
 // adoptionsMax limits the unanswered adoptions of a session. Further ones fail. One value contains at most 40,000 refs.
@@ -29,7 +30,6 @@ type adopter struct {
 	objects        *objectTable
 	peers          *peerLinks
 	remote         *remoteObjects
-	remoteActors   *remoteActors
 	resolver       *actorResolver
 	ownerTransfers *ownerTransfers
 }
@@ -152,18 +152,19 @@ func (ad *adopter) onAdopt(s *session, q *mobulav1.Query) error {
 
 // newPlaceholder returns a suspended actor. Its handle exists only for the holds of the calls.
 func (ad *adopter) newPlaceholder(s *session, oid id.Object) *actor {
+	return newRemoteActor(oid.Task(), s.job, newPlaceholderHandle(ad.dir, s.job, s), "")
+}
+
+// newPlaceholderHandle returns a pending object with a random id, for calls to hold instead of a handle. The caller must drop it.
+func newPlaceholderHandle(dir *ownership.Directory, j *job, from *session) *ownership.Object {
 	var unused id.Task
 	_, _ = rand.Read(unused[:]) // Read never returns an error.
-	p := &put{job: s.job, from: s}
+	p := &put{job: j, from: from}
 	p.object.Producer = p
-	if err := ad.dir.Create(&p.object, unused.Object(0)); err != nil {
+	if err := dir.Create(&p.object, unused.Object(0)); err != nil {
 		panic("invariant: " + err.Error())
 	}
-	a := &actor{id: oid.Task(), job: s.job, handle: &p.object, tmpl: &template{
-		job: s.job, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: new(mobulav1.Template), options: new(mobulav1.Options),
-	}}
-	a.InitRemote(nil, a)
-	return a
+	return &p.object
 }
 
 // run carries an adoption out. It runs without the lock.

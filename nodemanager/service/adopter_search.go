@@ -68,34 +68,21 @@ func (ad *adopter) getActor(s *session, q *mobulav1.GetActor, r *mobulav1.Reply)
 	return err
 }
 
-// awaitEarlierCalls returns when calls of s can neither overtake those of the previous session nor fail when that session closes.
+// awaitEarlierCalls returns when calls of s cannot overtake those of the previous session.
 func (ad *adopter) awaitEarlierCalls(ctx context.Context, s *session, handle id.Object) {
 	ad.askPrevious(ctx, s, handle, askForOrder)
-	ctx, cancel := context.WithTimeout(ctx, drainCallPause)
-	defer cancel()
-	for retry := backoff.New(nameRetry, reresolvePause); !ad.reroute(s, handle); {
-		if !retry.Wait(ctx) {
-			return
-		}
-	}
+	ad.loop.locked(func() { ad.moveHold(s, handle) })
 }
 
-// reroute moves a detached actor's route from a link of the previous job to a link of the new job. It returns false while calls are
-// in flight on the old route.
-func (ad *adopter) reroute(s *session, handle id.Object) (done bool) {
-	ad.loop.locked(func() {
-		x := ad.remote.get(handle)
-		if done = x == nil || s.job.Ended() || len(s.reconnection.previous) == 0 || x.link.job.id != id.Job(s.reconnection.previous[len(id.Node{}):]); done {
-			return
-		}
-		if b, ok := x.object.Producer.(*borrowedObject); !ok || b.name == nil {
-			done = true
-		} else if a := ad.remoteActors.ofHandle(x.object); a == nil || len(a.InFlight()) == 0 {
-			done = true
-			ad.ownerTransfers.search(x.object, s.job, x.link, routeLost())
-		}
-	})
-	return done
+// moveHold moves the hold on a detached actor from a link of the previous job to a link of the new job. It needs the lock.
+func (ad *adopter) moveHold(s *session, handle id.Object) {
+	x := ad.remote.get(handle)
+	if x == nil || s.job.Ended() || len(s.reconnection.previous) == 0 || x.link.job.id != id.Job(s.reconnection.previous[len(id.Node{}):]) {
+		return
+	}
+	if b, ok := x.object.Producer.(*borrowedObject); ok && b.name != nil {
+		ad.ownerTransfers.search(x.object, s.job, x.link, holdLost())
+	}
 }
 
 // askPrevious asks the node of the previous session about an object, until that node has a final answer. The reply is nil if there is no

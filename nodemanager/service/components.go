@@ -163,15 +163,16 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		workers: n.workers,
 	}
 	n.actors = &actorTable{
-		shared:    n.shared,
-		loop:      n.loop,
-		recorder:  n.recorder,
-		jobs:      n.jobs,
-		objects:   n.objects,
-		templates: n.templates,
-		tasks:     n.tasks,
-		byID:      make(map[id.Actor]*actor),
-		created:   make(chan struct{}, 1),
+		shared:      n.shared,
+		loop:        n.loop,
+		recorder:    n.recorder,
+		jobs:        n.jobs,
+		objects:     n.objects,
+		templates:   n.templates,
+		tasks:       n.tasks,
+		byID:        make(map[id.Actor]*actor),
+		peerAliases: make(map[id.Actor]id.Actor),
+		created:     make(chan struct{}, 1),
 	}
 	n.peers = &peerLinks{
 		shared:      n.shared,
@@ -228,11 +229,28 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		shared:  n.shared,
 		loop:    n.loop,
 		answers: n.answers,
-		objects: n.objects,
 		actors:  n.actors,
-		remote:  n.remote,
+	}
+	n.locator = &actorLocator{
+		shared: n.shared,
+		loop:   n.loop,
+		actors: n.actors,
+		peers:  n.peers,
+		remote: n.remote,
+		latest: make(map[id.Actor]located),
+	}
+	n.router = &callRouter{
+		shared:       n.shared,
+		loop:         n.loop,
+		actors:       n.actors,
+		remote:       n.remote,
+		remoteActors: n.remoteActors,
+		locator:      n.locator,
+		byActor:      make(map[routeKey]*route),
+		byHandle:     make(map[*ownership.Object][]*route),
 	}
 	n.reconstruction = &reconstructor{
+		router:    n.router,
 		shared:    n.shared,
 		loop:      n.loop,
 		objects:   n.objects,
@@ -476,11 +494,11 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		objects:        n.objects,
 		peers:          n.peers,
 		remote:         n.remote,
-		remoteActors:   n.remoteActors,
 		resolver:       n.resolver,
 		ownerTransfers: n.ownerTransfers,
 	}
 	n.mover = &driverMover{
+		router: n.router,
 		shared: n.shared,
 		loop:   n.loop,
 		jobs:   n.jobs,
@@ -611,7 +629,7 @@ func (n *Node) wireUpward() {
 	n.streams.remote = n.remote
 	n.streams.reconstruction = n.reconstruction
 	n.actors.remote = n.remote
-	n.actors.remoteActors = n.remoteActors
+	n.actors.router = n.router
 	n.actors.lineageRecords = n.lineageRecords
 	n.actors.durable = n.durable
 	n.actors.fencer = n.fencer

@@ -203,7 +203,7 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 	var actors []string
 	for _, a := range dn.actors.all() {
 		switch {
-		case a.Remote() || a.State() == lifecycle.Dead || a.route.alias != nil:
+		case a.Remote() || a.State() == lifecycle.Dead || a.alias.target != nil:
 		case a.creation.from.link != nil && a.creation.from.link.session != nil && a.Movable(), a.spec.stored && a.checkpoint.saved == nil:
 			calls += a.Waiting() + len(a.InFlight())
 		default:

@@ -58,11 +58,14 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.orphans.onActorLost(actorOf(e.Actor), e.Error)
 		n.orphanedGroups.onActorEnded(actorOf(e.Actor))
 		n.actors.onDead(actorOf(e.Actor), e.Error)
+		n.remoteActors.queueDeathNotice(actorOf(e.Actor), e.Error)
 		n.activity.onActorDied(actorOf(e.Actor))
 	case lifecycle.Progress:
 		n.streams.reportProgress(workerBehind(e.Executor), e.Task.Run, e.Count)
 	case lifecycle.Grant:
 		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{ItemBytes: e.Count})
+	case lifecycle.Reroute:
+		n.cluster.reroute(actorOf(e.Actor))
 	case lifecycle.DetachJob:
 		n.stopUndetached(jobBehind(e.Job))
 	case lifecycle.EndJob:

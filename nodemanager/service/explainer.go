@@ -44,7 +44,7 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 		return fmt.Sprintf("ready, %d bytes", v.Size)
 	}
 	t, ok := latestProducer(o)
-	if x := ex.remote.get(o.ID); x != nil && (!ok || x.awaited) {
+	if x := ex.remote.get(o.ID); x != nil && !ok {
 		return "is produced at " + x.link.name()
 	}
 	if !ok {

@@ -84,6 +84,14 @@ func (e *explanation) about(step *mobulav1.ExplanationStep) {
 
 // actor explains an actor and, while it is being created, its constructor.
 func (e *explanation) actor(a *actor) {
+	if a.Remote() && a.State() == lifecycle.Restarting {
+		e.line(0, "actor %s: is on another node, which is being looked for, with %d calls waiting", a, a.Waiting()+len(a.InFlight()))
+		e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
+		if l := e.explainer.producingPeer(a.handle); l != nil {
+			e.referTo(0, l.node, a.id[:])
+		}
+		return
+	}
 	e.line(0, "actor %s: %v, incarnation %d, %d calls waiting, %d at its process", a, a.State(), a.Incarnation(), a.Waiting(), len(a.InFlight()))
 	e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
 	if x := a.Executor(); x != nil && linkBehind(x) != nil && a.State() != lifecycle.Dead {
@@ -171,7 +179,7 @@ func (ex *explainer) producingPeer(o *ownership.Object) *link {
 	switch x := ex.remote.get(o.ID); {
 	case o.Value() != nil:
 		return nil
-	case ok && (x == nil || !x.awaited):
+	case ok:
 		return t.forwardedTo()
 	case x != nil:
 		return x.link

@@ -86,7 +86,7 @@ func (fe *fencer) nodeLost(l *link) {
 	}
 	l.fence.actors = actors
 	for _, a := range actors {
-		a.route.fence = l.fence
+		a.hostLoss.fence = l.fence
 	}
 }
 
@@ -120,7 +120,7 @@ func (fe *fencer) begin(l *link) *linkFence {
 			fe.recorder.Record(deleteKeyCommand(keyspace.Fences, name, 0), nil) // A dead peer has not deleted it.
 			close(f.complete)
 			for _, a := range f.actors {
-				a.route.fence = nil
+				a.hostLoss.fence = nil
 			}
 			for _, t := range f.takeRestarts() {
 				fe.lifecycle.ArgResolved(&t.Task, false, fe.loop.now())

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -96,8 +97,15 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 		return true, handle(s, payload, n.spillback.onCredit)
 	case mobulav1.FrameKind_FRAME_KIND_NOTICE:
 		return true, handle(s, payload, func(s *session, m *mobulav1.Notice) error {
+			if len(m.GetAlias()) > 0 {
+				return n.actors.onAlias(m.GetAlias())
+			}
 			n.loop.send(s.job.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, m)
 			return nil
+		})
+	case mobulav1.FrameKind_FRAME_KIND_HOLD:
+		return true, handle(s, payload, func(s *session, m *mobulav1.Hold) error {
+			return cmp.Or(n.objects.onHold(s, m), n.actors.announceHeld(s, m))
 		})
 	case mobulav1.FrameKind_FRAME_KIND_REPLY:
 		return true, handle(s, payload, n.peers.onReply)
@@ -135,6 +143,9 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		n.queries.answerLater(s, q, r, func(context.Context) error {
 			err := n.adopter.getActor(s, k.GetActor, r)
 			warnAfterLookup(n.loop, n.jobs, s, k.GetActor, r.GetActor())
+			if aid, none := id.FromBytes[id.Actor](r.GetActor().GetActorId()); none == nil && s.link == nil && n.cluster.prepareCalls != nil {
+				n.cluster.prepareCalls(s.job, aid) // A program may call the actor and exit at once.
+			}
 			return err
 		})
 		return nil
@@ -143,6 +154,11 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 			return n.adopter.onAdopt(s, q)
 		}
 		n.mover.onAdopt(s, k.Adopt, r)
+	case *mobulav1.Query_LocateActor:
+		if s.link == nil {
+			return &wire.ProtocolError{Reason: "query that only a node sends"}
+		}
+		n.cluster.locateActor(s, k.LocateActor, r)
 	case *mobulav1.Query_Leave:
 		n.mover.onLeave(s)
 	case *mobulav1.Query_KeyValue:

@@ -130,7 +130,7 @@ func (jt *jobTable) create(h *mobulav1.Hello) (*job, error) {
 	if reason := invalidEnv(h.GetWorkerEnv()); reason != "" {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the environment of the job's workers: %s", reason)
 	}
-	if !jt.acceptsJobs() && (h.GetRole() != mobulav1.Role_ROLE_NODE || !h.GetReconnects()) {
+	if !jt.acceptsJobs() && (h.GetRole() != mobulav1.Role_ROLE_NODE || !h.GetReconnects() && !h.GetForCalls()) {
 		return nil, refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "use another node", "the node takes no new work: %s", jt.drainer.currentReason())
 	}
 	if reason := invalidPriority(h.GetPriority()); reason != "" {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -50,6 +51,8 @@ type link struct {
 	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
+	forCalls           bool // this node opens the link for calls
+	replaced           bool // the peer has closed the link and opened another, but this node still reads from it
 	queries            sentQueries
 	asOwner            lifecycle.RemoteOwner // the peer as the owner of work that outlives the driver
 	roundTrip          scheduler.RoundTrip   // measured with the requests for capacity reports
@@ -149,6 +152,26 @@ func (l *link) closedByPeer(h *mobulav1.Hello) bool {
 
 // forgetClosed forgets the closed links to a node that has been told of them, or that is dead.
 func (j *job) forgetClosed(node id.Node) { delete(j.spillback.closedLinks, node) }
+
+// linkTo returns the job's link to a node, or nil. It prefers an open link.
+func (j *job) linkTo(node id.Node) (found *link) {
+	for _, l := range j.links {
+		if l.node == node && !l.replaced && (found == nil || found.session == nil) {
+			found = l
+		}
+	}
+	return found
+}
+
+// closeReplaced closes the links to a node that its Hello names as closed.
+func (j *job) closeReplaced(node id.Node, h *mobulav1.Hello) {
+	for _, l := range j.links {
+		if l.node == node && l.session != nil && len(l.id) > 0 && len(h.GetLinkId()) > 0 && l.closedByPeer(h) {
+			l.replaced = true
+			l.session.conn.Fail(errors.New("it has opened another connection, so it has lost this one"))
+		}
+	}
+}
 
 // addLink adds a link to the job.
 func (j *job) addLink(l *link) { j.links = append(j.links, l) }

@@ -34,6 +34,7 @@ type driverMover struct {
 	loop   *eventLoop
 	jobs   *jobTable
 	actors *actorTable
+	router *callRouter
 	groups *placementGroups
 }
 
@@ -187,18 +188,24 @@ func (mv *driverMover) onAdopt(s *session, question []byte, r *mobulav1.Reply) {
 }
 
 // hasEarlierCalls reports whether a call from another node could overtake a driver's calls of an actor, which may be nil.
-func (mv *driverMover) hasEarlierCalls(driver *session, a *actor) bool {
+func (mv *driverMover) hasEarlierCalls(driver *session, known *actor) bool {
 	if len(driver.reconnection.adoptions) > 0 { // The driver's previous move is not complete.
 		return true
 	}
-	for ; a != nil; a = a.route.previous {
+	if known == nil {
+		return false
+	}
+	for _, a := range []*actor{known, mv.router.record(driver.job, known.id)} {
+		if a == nil {
+			continue
+		}
 		if a.HasQueued(driver.caller()) {
 			return true
 		}
-		class := a.found().GetTemplate()
+		class := known.found().GetTemplate()
 		serial := class != nil && (&template{options: class.GetOptions()}).capacity() == 1
 		for _, t := range a.InFlight() {
-			if call := taskBehind(t); call.from == driver && call.forwardedTo() != nil && (serial || mv.loop.now()-t.Ready < int64(concurrentCallWait)) {
+			if call := taskBehind(t); call.from == driver && !call.Done() && call.worker() == nil && (serial || mv.loop.now()-t.Ready < int64(concurrentCallWait)) {
 				return true
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"net"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -23,6 +24,9 @@ type clusterRoutes struct {
 	forwardExcess func(*scheduler.Class)
 	serveBulk     func(net.Conn) error
 	orphanQuery   func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
+	reroute       func(a *actor)
+	locateActor   func(s *session, question []byte, r *mobulav1.Reply)
+	prepareCalls  func(j *job, aid id.Actor) // runs without the lock
 }
 
 // New starts a node. The caller must close it.
@@ -47,6 +51,7 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 		return nil, err
 	}
 	n.cluster = clusterRoutes{
+		reroute: n.router.onRefused, locateActor: n.locator.onQuery, prepareCalls: n.locator.prepare,
 		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,
 		serveBulk: func(nc net.Conn) error { return transfer.Serve(nc, n.transferSource) },
 	}

@@ -61,6 +61,8 @@ type Node struct {
 	locations      *locationTracker
 	remote         *remoteObjects
 	remoteActors   *remoteActors
+	locator        *actorLocator
+	router         *callRouter
 	reconstruction *reconstructor
 	spillback      *spillback
 	groups         *placementGroups

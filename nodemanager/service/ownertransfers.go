@@ -25,7 +25,7 @@ const transferTimeout = 25 * time.Second
 //
 // Invariants:
 //   - An object that awaits an owner has no link, and belongs to an active transfer. Until that transfer ends, readers of a pending
-//     object and calls of an actor wait.
+//     object wait, and actorLocator does not report an actor as dead.
 //   - An actor that the control plane grants to this node is either restarted or recorded as dead.
 //
 // loadRecords runs without the lock.
@@ -139,17 +139,13 @@ func (ow *ownerTransfers) include(x *ownerTransfer, o *ownership.Object, b *borr
 	x.objects = append(x.objects, o)
 }
 
-// suspend separates an object from its lost owner. If its bytes were on that node, it becomes pending again. If it is the handle of an
-// actor, the actor's calls wait.
+// suspend separates an object from its lost owner. If its bytes were on that node, it becomes pending again.
 func (ow *ownerTransfers) suspend(o *ownership.Object, b *borrowedObject) {
 	ow.remote.forget(o.ID)
 	b.suppressRequests()
 	if v := o.Value(); v != nil && v.Stored {
 		ow.dir.MarkLost(o)
 		ow.dir.Drop(o) // MarkLost has added a hold for a producer, and this node has none.
-	}
-	if a := ow.remoteActors.ofHandle(o); a != nil {
-		ow.lifecycle.Suspend(&a.Actor, ow.loop.now())
 	}
 }
 
@@ -233,16 +229,12 @@ func (ow *ownerTransfers) restartDurable(
 	return x.machine.RestartActor(replayTarget{ow, x}, aid, &a.template, a.submit)
 }
 
-// failUnowned sends TransferEnded to the objects of a transfer. It fails those that have found no owner, and the calls of their actors.
+// failUnowned sends TransferEnded to the objects of a transfer. It fails those that have found no owner.
 func (ow *ownerTransfers) failUnowned(x *ownerTransfer) {
 	for _, o := range x.objects {
 		b, ok := o.Producer.(*borrowedObject)
 		if !ok || b.state.Apply(ownertransfer.TransferEnded) != ownertransfer.Fail {
 			continue
-		}
-		if a := ow.remoteActors.ofHandle(o); a != nil {
-			ow.lifecycle.Unclaimed(&a.Actor, cmp.Or(b.loss.GetCause(), x.cause), ow.loop.now())
-			ow.loop.applyLifecycleEffects()
 		}
 		if o.Live() && o.Value() == nil {
 			ow.reconstruction.objectLost(o, cmp.Or(b.loss, lostWithNodeError(o, x.link, x.cause)))

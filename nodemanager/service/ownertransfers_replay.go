@@ -90,7 +90,7 @@ func (ow *ownerTransfers) replayTask(x *ownerTransfer, tid id.Task, m *mobulav1.
 	return ow.tasks.resubmit(x.submitter, tmpl, spec, 2) != nil
 }
 
-// replayActor submits the next incarnation of an actor, gives it the calls that wait, and reports whether it did.
+// replayActor submits the next incarnation of an actor, and reports whether it did.
 func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnation uint32, m *mobulav1.Template, spec []byte) bool {
 	tmpl := ow.acquireTemplate(x, m)
 	defer ow.templates.release(tmpl)
@@ -98,43 +98,19 @@ func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnatio
 	if previous != nil && !previous.Remote() && previous.State() != lifecycle.Dead {
 		return false // This node already owns the actor.
 	}
-	// A peer forwards the calls that it has when it finds the new owner, so they must neither fail nor be retried here. The record then
-	// becomes the actor's previous route.
-	relayed := previous != nil && hasCallsAtLivePeer(previous)
 	if handle := ow.dir.Lookup(aid.Object(0)); handle != nil {
 		// A handle that has a link belongs to another owner. Only a durable actor is taken from that owner.
 		if state := borrowState(handle); state == nil || state.Stopped() || ow.remote.get(handle.ID) != nil && x.link != nil {
 			return false
 		}
-		if !relayed {
-			ow.remote.release(handle.ID)
-		}
-	}
-	if !relayed {
-		if previous != nil {
-			ow.lifecycle.Suspend(&previous.Actor, ow.loop.now())
-		}
-		ow.actors.unset(aid)
+		ow.remote.release(handle.ID)
 	}
 	t := ow.tasks.resubmit(x.submitter, tmpl, spec, incarnation)
 	if t == nil || t.actor() == nil {
-		if previous != nil {
-			ow.lifecycle.Suspend(&previous.Actor, ow.loop.now())
-			ow.lifecycle.Unclaimed(&previous.Actor, x.cause, ow.loop.now())
-			ow.loop.applyLifecycleEffects()
-		}
 		return false
 	}
 	ow.log.Info("restarting an actor because its owner was lost", "actor", t.actor().String())
-	if previous != nil {
-		ow.remoteActors.redirectCalls(previous, t.actor(), tmpl.options, x.cause)
-	}
 	return true
-}
-
-// hasCallsAtLivePeer reports whether a peer that is not known to be lost has unfinished calls of a remote actor.
-func hasCallsAtLivePeer(a *actor) bool {
-	return a.State() == lifecycle.Alive && len(a.InFlight()) > 0 && !linkBehind(a.Executor()).peerDead
 }
 
 // acquireTemplate registers a recorded template on this node. The caller must release it.

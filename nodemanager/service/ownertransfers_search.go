@@ -9,11 +9,10 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 )
 
-// A borrowed handle is routed over one link of one job. The actor may outlive that link, the peer and the job. This node then searches for
-// the actor by its id, and routes the handle over a new link.
+// A borrowed handle is held over one link of one job. The actor may outlive that link, the peer and the job. This node then searches for
+// the actor by its id, and holds the handle over a new link.
 
-// search separates a borrowed object from a link, and looks for an actor with that handle on behalf of job j. Calls wait in the meantime.
-// If there is no such actor, the object is lost.
+// search separates a borrowed object from a link, and looks for an actor with that handle on behalf of job j. If there is no such actor, the object is lost.
 func (ow *ownerTransfers) search(o *ownership.Object, j *job, lost *link, cause *mobulav1.ErrorValue) {
 	b, ok := o.Producer.(*borrowedObject)
 	if !ok {
@@ -89,7 +88,7 @@ func (ow *ownerTransfers) otherJobOf(o *ownership.Object, j *job) *job {
 		}
 	}
 	if a := ow.remoteActors.ofHandle(o); a != nil {
-		for _, alias := range a.route.aliases {
+		for _, alias := range a.alias.of {
 			users = append(users, alias.job)
 		}
 	}

@@ -63,8 +63,15 @@ var errNoWelcome = errors.New("the node has not answered")
 func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
 	l := newLink(node, j)
 	l.prepareDial(address, hint)
+	return pl.open(l)
+}
+
+// open starts to open a prepared link, and returns it at once.
+func (pl *peerLinks) open(l *link) *link {
+	j, node := l.job, l.node
 	j.addLink(l)
 	hello := pl.describeJob(j)
+	hello.ForCalls = l.forCalls
 	l.describeDriverNode(hello, driverNode{pl.id, pl.cfg.NetworkAddress})
 	hello.LinkId, hello.ClosedLinkIds = l.id, j.spillback.closedLinks[node]
 	opened := pl.loop.goBackground(func() {

@@ -83,6 +83,32 @@ func (pl *peerLinks) linkTo(ctx context.Context, j *job, node id.Node) (*link, e
 			l = pl.connect(j, node, record.GetAddress(), 0)
 		}
 	})
+	return l.await(ctx)
+}
+
+// linkForCalls is linkTo for a link that carries calls. It needs the control plane only if the job has no link and address is nil.
+func (pl *peerLinks) linkForCalls(ctx context.Context, j *job, node id.Node, address *string) (*link, error) {
+	var l *link
+	pl.loop.locked(func() {
+		if l = j.linkTo(node); l == nil && address != nil && !j.Ended() && pl.cfg.Network != nil {
+			l = newLink(node, j)
+			l.prepareDial(*address, 0)
+			l.forCalls = true
+			pl.open(l)
+		}
+	})
+	if l != nil || address != nil {
+		return l.await(ctx)
+	}
+	record, err := pl.liveNode(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	return pl.linkForCalls(ctx, j, node, &record.Address)
+}
+
+// await waits until a link, which may be nil, is open or was refused.
+func (l *link) await(ctx context.Context) (*link, error) {
 	if l == nil {
 		return nil, errors.New("this node cannot connect to other nodes")
 	}

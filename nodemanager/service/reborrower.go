@@ -6,7 +6,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 )
@@ -21,7 +20,7 @@ const reborrowMax = 10_000
 // (reborrower_answer.go).
 //
 // Invariants:
-//   - An object for which this node is asking awaits an owner, so its readers and calls wait.
+//   - An object for which this node is asking awaits an owner, so its readers wait.
 //   - Holds form no cycle, because a peer lends an object only if its own route to the owner avoids this node.
 //
 // ask, linkTowardsDriver and answer run without the lock.
@@ -42,7 +41,6 @@ type reborrower struct {
 type reborrowing struct {
 	transfer *ownerTransfer // has the objects, and fails those that the peer does not lend
 	asked    []*borrowedObject
-	dead     []*actor // the dead actors whose records were removed, so that new calls wait for the answer
 }
 
 // linkEnded asks the driver's node for the objects that were borrowed over a closed link.
@@ -100,23 +98,19 @@ func (rb *reborrower) onNamed(l *link, o *ownership.Object) {
 	}
 	r := rb.unsent[l]
 	if r == nil {
-		r = &reborrowing{transfer: rb.ownerTransfers.activate(l, routeLost())}
+		r = &reborrowing{transfer: rb.ownerTransfers.activate(l, holdLost())}
 		rb.unsent[l] = r
 		rb.loop.goBackground(func() {
 			rb.loop.locked(func() { delete(rb.unsent, l) })
 			rb.ask(r, l, true)
 		})
 	}
-	if a := rb.remoteActors.ofHandle(o); a != nil && a.State() == lifecycle.Dead {
-		r.dead = append(r.dead, a)
-		rb.actors.remove(a.id, a)
-	}
 	rb.add(r, o, b)
 	// The peer holds the object only until this node has handled the current frame.
 	rb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
 }
 
-// mayBeHandle reports whether an object with an outcome may be the handle of an actor, whose calls need a route.
+// mayBeHandle reports whether an object with an outcome may be the handle of an actor, which needs a hold.
 func mayBeHandle(o *ownership.Object) bool {
 	v := o.Value()
 	return o.ID.Index() == 0 && v != nil && !v.Stored && !v.Failed
@@ -149,7 +143,7 @@ func (rb *reborrower) ask(r *reborrowing, l *link, held bool) {
 		lent := rb.query(rb.ctx, l, objects, nil)
 		rb.loop.locked(func() {
 			for _, o := range objects {
-				if lent[o.ID] && !rb.attach(o, l, r.transfer.cause) {
+				if lent[o.ID] && !rb.attach(o, l) {
 					rb.release(l, o)
 				}
 				delete(lent, o.ID) // An object that was named twice is lent once.
@@ -180,7 +174,7 @@ func (rb *reborrower) query(ctx context.Context, l *link, objects []*ownership.O
 }
 
 // attach makes the peer of a link the upstream of an object that the peer has lent. It returns false if the object no longer needs one.
-func (rb *reborrower) attach(o *ownership.Object, l *link, cause *mobulav1.ErrorValue) bool {
+func (rb *reborrower) attach(o *ownership.Object, l *link) bool {
 	b, ok := o.Producer.(*borrowedObject)
 	if !ok || !b.state.AwaitsOwner() || l.session == nil || rb.dir.Lookup(o.ID) != o || rb.remote.get(o.ID) != nil {
 		return false
@@ -192,9 +186,6 @@ func (rb *reborrower) attach(o *ownership.Object, l *link, cause *mobulav1.Error
 		rb.remoteActors.killAt(l, o.ID.Task())
 		rb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: o.ID[:], Recursive: true})
 	}
-	if a := rb.remoteActors.ofHandle(o); a != nil {
-		rb.remoteActors.redirectCalls(a, rb.remoteActors.add(a.id, o, a.tmpl.frame.GetClass()), nil, cause)
-	}
 	return true
 }
 
@@ -203,17 +194,12 @@ func (rb *reborrower) release(l *link, o *ownership.Object) {
 	rb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
 }
 
-// end fails the objects of a request that have found no upstream. The calls of a dead actor report its original cause of death again.
+// end fails the objects of a request that have found no upstream.
 func (rb *reborrower) end(r *reborrowing) {
 	rb.ownerTransfers.failUnowned(r.transfer)
 	for _, b := range r.asked {
 		if b.reborrows--; b.reborrows == 0 {
 			b.loss = nil
-		}
-	}
-	for _, a := range r.dead {
-		if o := a.handle; o.Live() && isBorrowed(o) && !ownerLost(o) && rb.remote.get(o.ID) == nil && rb.actors.get(a.id) == nil {
-			rb.actors.set(a.id, a)
 		}
 	}
 }

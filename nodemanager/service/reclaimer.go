@@ -96,7 +96,7 @@ func describeHolds(a *actor, w *worker) ownership.Actor {
 
 // describeRecord describes an actor without its worker.
 func describeRecord(a *actor) ownership.Actor {
-	d := ownership.Actor{Handle: a.handle, Retained: a.spec.refs, Needed: a.name != "" || a.route.usesPrevious()}
+	d := ownership.Actor{Handle: a.handle, Retained: a.spec.refs, Needed: a.name != ""}
 	if saved := a.checkpoint.saved; saved != nil {
 		d.Retained = append(slices.Clip(d.Retained), saved)
 	}

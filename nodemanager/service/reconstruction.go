@@ -31,6 +31,7 @@ type reconstructor struct {
 	tasks     *taskTable
 	actors    *actorTable
 	remote    *remoteObjects
+	router    *callRouter
 }
 
 // taskFinished retains or drops the lineage of a run that has finished. Awaited items that the run has not yielded fail. If the run's
@@ -154,7 +155,6 @@ func (rs *reconstructor) reconstruct(lost []*ownership.Object) {
 			continue // it was resubmitted for another of its objects
 		}
 		rs.log.Info("reconstructing a task whose results were lost", "function", t.tmpl.name, "task", t.id())
-		rs.remote.stopAwaiting(t)
 		run, a := rs.tasks.newReconstruction(t), rs.calleeOf(t)
 		if a == nil {
 			rs.tasks.schedule(run)

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"crypto/rand"
 	"fmt"
 	"slices"
@@ -15,14 +14,13 @@ import (
 // had a restart left, its constructor runs again for a replacement actor. The replacement has a new id, repeats the calls, and stops when
 // they have finished.
 
-// calleeOf returns the actor that a finished task has called, or nil. The record of a remote actor ends when its route is lost, but the
-// actor may have a later record on this node.
+// calleeOf returns the record at which to repeat a finished call, or nil for another task. The actor may have moved since the call.
 func (rs *reconstructor) calleeOf(t *task) *actor {
 	a := t.actor()
-	if a != nil && a.Remote() && a.State() == lifecycle.Dead {
-		return cmp.Or(rs.actors.get(a.id), a)
+	if a == nil || !a.handle.Live() || t.tmpl.job.Ended() {
+		return a
 	}
-	return a
+	return rs.router.callee(t.tmpl.job, a.id, a.handle, a.tmpl.name)
 }
 
 // repeatCalls submits the reconstructions of calls to their actor, or to a replacement actor.
@@ -48,6 +46,9 @@ func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {
 		calls[i] = &t.Task
 	}
 	rs.lifecycle.ResubmitCalls(&callee.Actor, calls, rs.loop.now())
+	if callee.Remote() {
+		rs.router.queued(callee)
+	}
 	rs.loop.applyLifecycleEffects()
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
 // If the node of a running stream is lost, the stream is retried and yields its items again. The items that were stored on that node wait
@@ -31,22 +30,6 @@ func (rs *reconstructor) limitWait(x *item) {
 			}
 		})
 	})
-}
-
-// awaitItemsAt makes the stored items that a declined stream has at a peer wait for the stream's next attempt. Their bytes were on the
-// actor's previous node, and the peer cannot replace them because it has forgotten the stream.
-func (rs *reconstructor) awaitItemsAt(l *link, t *task) {
-	if t.Stream() == nil || t.recovery() == nil {
-		return
-	}
-	for _, oid := range rs.remote.objectsAt(l) {
-		if oid.Task() != t.id() {
-			continue
-		}
-		if x := rs.remote.get(oid); x.object.Live() && itemStateOf(x.object) != nil && x.storedOrAwaited() {
-			rs.remote.reconstructOrFail(x, pullFailedError(oid, l, transfer.ErrGone))
-		}
-	}
 }
 
 // readIfReconstruction reports whether a stream's run is a reconstruction. Such a run has no client as its reader, so the node marks the

@@ -67,7 +67,7 @@ func (dr *driverRelinker) useOpenLink(j *job) bool {
 // stopWorkOf stops the tasks and actors that a lost node owned on this node, and frees the bundles that it reserved. Detached actors and
 // groups are not affected.
 func (dr *driverRelinker) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValue) {
-	actors := slices.DeleteFunc(dr.actors.ofJob(j), func(a *lifecycle.Actor) bool { return a.Remote() || actorOf(a).creation.from.link != lost })
+	actors := slices.DeleteFunc(dr.actors.ofJob(j), func(a *lifecycle.Actor) bool { return actorOf(a).creation.from.link != lost })
 	var tasks []*lifecycle.Task
 	for _, t := range slices.SortedFunc(slices.Values(j.unfinished(func(*scheduler.Class) bool { return true })), byID) {
 		if t.from.link == lost {
@@ -117,7 +117,7 @@ func (j *job) acceptsLink(l *link, h *mobulav1.Hello, driverHere bool) bool {
 	case j.Ended():
 		return false
 	case j.driverLink == nil:
-		return driverHere
+		return driverHere || h.GetForCalls()
 	case h.GetReplacesHome():
 		return false // The driver has exited, and another node has brought the job back here.
 	default:

@@ -131,9 +131,6 @@ type remoteObject struct {
 	held        bool                 // this node has a hold on the object at the peer
 	primaryLost *mobulav1.ErrorValue // how the primary copy was lost; set until another node has kept its copy
 	failure     *mobulav1.ErrorValue // why the pull failed; set only while the waiters are called
-
-	awaited      bool  // the value is lost, and the peer will send its replacement; see remote_replacement.go
-	replacements uint8 // how often a replacement was requested
 }
 
 // newBorrowedObject returns the record of an object that is not in the directory yet.
@@ -217,14 +214,12 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 		if t.from.conn != nil {
 			return false
 		}
-	case *task: // a call that was forwarded to the actor's owner, which has placed the actor on this node
-		if !kept && !ro.handOverToRepeat(t, o) && (t.from.link == nil || m.forwardedTo() != t.from.link || o.Value() != nil) {
+	case *task:
+		if !kept {
 			return false
 		}
 	default:
-		if !ro.handOverToRepeat(t, o) {
-			return false
-		}
+		return false
 	}
 	x := t.extend()
 	if x.adopted == nil {
@@ -297,14 +292,11 @@ func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, err 
 	return true
 }
 
-// onOwnerResult handles the outcome of a borrowed object, or the replacement of a lost result.
+// onOwnerResult handles the outcome of a borrowed object.
 func (ro *remoteObjects) onOwnerResult(s *session, m *mobulav1.Result) error {
 	oid, err := id.ObjectFromBytes(m.GetObjectId())
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
-	}
-	if x := ro.byID[oid]; x != nil && x.awaited && x.link == s.link {
-		return ro.onReplacement(s, x, m.GetValue())
 	}
 	o := ro.dir.Lookup(oid)
 	if o == nil || o.Value() != nil {
@@ -412,7 +404,7 @@ func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 		if o == nil || o.Value() != nil && !o.Value().Stored { // an inline value is local, and the loss of an actor is handled separately
 			continue
 		}
-		if ro.reportLoss(o, x, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause))) {
+		if ro.reconstruction.objectLost(o, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause))) {
 			due = append(due, o)
 		}
 	}
@@ -443,6 +435,7 @@ func (ro *remoteObjects) sendResult(s *session, o *ownership.Object, sequence ui
 	markShared(jobOf(o), s.job, v.Refs)
 	if len(v.Refs) > 0 {
 		ro.lineageRecords.persist(s.link, v.Refs)
+		ro.actors.announceAliases(s.link, v.Refs)
 	}
 	ro.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
 	if sequence == 0 {

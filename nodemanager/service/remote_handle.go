@@ -22,8 +22,7 @@ func (ro *remoteObjects) adoptHandle(o *ownership.Object) {
 	}
 }
 
-// releaseLenderIfUnused calls releaseLender if no call goes through the lender any more. If a peer owns the actor, the constructor must
-// also have finished.
+// releaseLenderIfUnused calls releaseLender, unless a peer owns the actor and the constructor has not finished.
 func (ro *remoteObjects) releaseLenderIfUnused(o *ownership.Object) {
 	if ro.lenders[o] == nil {
 		return
@@ -31,9 +30,7 @@ func (ro *remoteObjects) releaseLenderIfUnused(o *ownership.Object) {
 	if t, ok := o.Producer.(*task); ok && t.from.link != nil && o.Value() == nil {
 		return
 	}
-	if a := ro.actors.get(o.ID.Task()); a == nil || !a.route.usesPrevious() {
-		ro.releaseLender(o)
-	}
+	ro.releaseLender(o)
 }
 
 // releaseLender drops this node's hold at the lender of an adopted handle. It does nothing for other objects.

@@ -112,10 +112,10 @@ func (ro *remoteObjects) upstreamOf(o *ownership.Object) *link {
 }
 
 // upstreamFailed handles a value of which no copy can be reached, although the link to the upstream is open. A borrower asks the owner
-// again. The owner reconstructs the value, unless an intermediate node does (remote_replacement.go).
+// again. The owner reconstructs the value.
 func (ro *remoteObjects) upstreamFailed(o *ownership.Object, err error) {
 	x, err := ro.byID[o.ID], cmp.Or(err, transfer.ErrGone)
-	if !o.Live() || ro.requestAgain(o, x, err) || ro.requestReplacement(o, x, err) { // If the object was just freed, its effect removes the record.
+	if !o.Live() || ro.requestAgain(o, x, err) { // If the object was just freed, its effect removes the record.
 		return
 	}
 	e := x.primaryLost
@@ -129,17 +129,9 @@ func (ro *remoteObjects) upstreamFailed(o *ownership.Object, err error) {
 // reconstructOrFail drops the hold on an object that its upstream cannot provide. The object is reconstructed, or fails with e.
 func (ro *remoteObjects) reconstructOrFail(x *remoteObject, e *mobulav1.ErrorValue) {
 	ro.release(x.object.ID)
-	if ro.reportLoss(x.object, x, e) {
+	if ro.reconstruction.objectLost(x.object, e) {
 		ro.reconstruction.reconstruct([]*ownership.Object{x.object})
 	}
-}
-
-// reportLoss calls objectLost for an object whose record x was just removed.
-func (ro *remoteObjects) reportLoss(o *ownership.Object, x *remoteObject, e *mobulav1.ErrorValue) (due bool) {
-	if due = ro.reconstruction.objectLost(o, e); x.awaited && !due {
-		ro.dir.Drop(o) // objectLost has added a second producer's hold
-	}
-	return due
 }
 
 // moveHold makes the peer of a link the upstream of a result whose primary copy is lost. held says whether the peer has confirmed that.

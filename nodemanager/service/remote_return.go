@@ -3,7 +3,6 @@ package service
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
@@ -17,7 +16,7 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 		return false
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return ro.returnFunctionResult(l, t, o, failure)
-	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.extras().returned:
+	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.whyReturned(failure) != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED:
 		return ro.returnCallResult(l, t, o, failure)
 	default:
 		return false
@@ -39,11 +38,14 @@ func (ro *remoteObjects) returnFunctionResult(l *link, t *task, o *ownership.Obj
 	return true
 }
 
-// returnCallResult is returnResult for a declined call of an actor. It always answers the peer. The result is borrowed
+// returnCallResult is returnResult for a call that goes back to its caller. It always answers the peer. The result is borrowed
 // if adoptResult has adopted it, or if something on this node holds it.
 func (ro *remoteObjects) returnCallResult(l *link, t *task, o *ownership.Object, failure []byte) bool {
 	borrow := t.hasAdopted(o) || !heldOnlyBy(t.from, o)
-	ro.answers.queueDecline(l.session, ro.withdrawResult(l, t, o, failure))
+	answer := ro.withdrawResult(l, t, o, failure)
+	answer.Returned = t.whyReturned(failure)
+	t.markReturned()
+	ro.answers.queueDecline(l.session, answer)
 	if borrow {
 		ro.borrowResult(l, t, o)
 		ro.awaitOwner(o)
@@ -75,19 +77,15 @@ func (ro *remoteObjects) awaitOwner(o *ownership.Object) {
 	ro.dir.Drop(o)
 }
 
-// declineIfOwn declines a peer's submission if it is a call that this node has forwarded, and reports whether it did.
-// actors_route.go describes when that happens.
-func (ro *remoteObjects) declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool {
-	if len(m.GetActorId()) != id.TaskSize {
-		return false
+// whyReturned says why a peer's call that has failed goes back to that peer, or is zero. A call does not fail with an actor that another
+// node may restart.
+func (t *task) whyReturned(failure []byte) mobulav1.CallReturn {
+	switch a := t.actor(); {
+	case t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || a == nil || !a.mayRunElsewhere() || t.Stopped() != nil:
+		return t.Returned()
+	case errorvalue.Decode(failure).GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED:
+		return mobulav1.CallReturn_CALL_RETURN_INTERRUPTED
+	default:
+		return mobulav1.CallReturn_CALL_RETURN_REFUSED
 	}
-	a := ro.actors.get(id.Actor(m.GetActorId()))
-	if a == nil || !a.route.noteCameBack(id.Task(m.GetTaskId())) {
-		return false
-	}
-	decline := errorvalue.Encode(callDecline())
-	for i := range results {
-		ro.answers.sendInOrder(s, mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: m.GetSequence(), Index: i, Value: decline})
-	}
-	return true
 }

@@ -1,8 +1,6 @@
 package service
 
 import (
-	"slices"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
@@ -12,8 +10,8 @@ import (
 
 // remoteActors handles actors that involve two nodes.
 //
-// An actor that another node owns has a record on this node from its first call until its handle is freed. Calls wait here for their
-// arguments, and are forwarded in each caller's order. The owner decides everything else.
+// An actor that another node owns has an entry in this node's table of actors from its first call until its handle is freed. Aliases stand for
+// that entry. It has no calls, because those are on the routes of callRouter.
 //
 // If an actor runs on a node other than its owner, that node reports each restart and the death to the owner. Invariant: the death notice
 // follows the results of the actor's calls.
@@ -21,9 +19,7 @@ type remoteActors struct {
 	*shared
 	loop    *eventLoop
 	answers *answerPacer
-	objects *objectTable
 	actors  *actorTable
-	remote  *remoteObjects
 
 	notices []deathNotice // the deaths that have not been reported to the owners yet
 }
@@ -34,21 +30,13 @@ type deathNotice struct {
 	death *mobulav1.ErrorValue
 }
 
-// add creates the record of an actor whose handle is borrowed. It returns nil if the handle is not borrowed, or if it has no open link and
-// does not await a new owner.
+// add creates the entry of an actor whose handle is borrowed. It returns nil if the handle is not borrowed.
 func (ra *remoteActors) add(aid id.Actor, handle *ownership.Object, class string) *actor {
 	b, ok := handle.Producer.(*borrowedObject)
-	var at *lifecycle.Executor
-	if x := ra.remote.get(handle.ID); x != nil && x.link.session != nil {
-		at = &x.link.Executor
-	}
-	if !ok || at == nil && !b.state.AwaitsOwner() {
+	if !ok {
 		return nil
 	}
-	a := &actor{id: aid, job: b.job, handle: handle, tmpl: &template{
-		job: b.job, name: class, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: &mobulav1.Template{Class: class}, options: new(mobulav1.Options),
-	}}
-	a.InitRemote(at, a)
+	a := newRemoteActor(aid, b.job, handle, class)
 	ra.actors.set(aid, a)
 	return a
 }
@@ -64,7 +52,6 @@ func (ra *remoteActors) ofHandle(o *ownership.Object) *actor {
 // handleFreed removes the record of a remote actor whose handle has been freed on this node.
 func (ra *remoteActors) handleFreed(o *ownership.Object) {
 	if a := ra.actors.get(o.ID.Task()); a != nil && a.handle == o {
-		ra.lifecycle.RemoteActorReleased(&a.Actor)
 		ra.actors.remove(a.id, a)
 	}
 }
@@ -72,19 +59,6 @@ func (ra *remoteActors) handleFreed(o *ownership.Object) {
 // killAt tells a peer to kill an actor without a restart.
 func (ra *remoteActors) killAt(l *link, aid id.Actor) {
 	ra.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: aid[:], NoRestart: true})
-}
-
-// forwardKill forwards a kill request to the peer through which the actor is reached. It returns false if there is no such peer, if the
-// request came from that peer, or if the session may not use the handle.
-func (ra *remoteActors) forwardKill(s *session, m *mobulav1.KillActor, aid id.Actor) bool {
-	x := ra.remote.get(aid.Object(0))
-	if x == nil || x.link == s.link || ra.objects.lookup(s, aid.Object(0)) == nil {
-		return false
-	}
-	if a := ra.actors.get(aid); a == nil || a.State() != lifecycle.Dead {
-		ra.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, m)
-	}
-	return true
 }
 
 // reportRestart records that an actor restarts, and tells its owner if that is another node. If this node is lost later, the owner
@@ -96,9 +70,11 @@ func (ra *remoteActors) reportRestart(a *actor, cause *mobulav1.ErrorValue) {
 	}
 }
 
-// queueDeathNotice notes that the owner of an actor that ran on this node must be told of its death.
+// queueDeathNotice notes that a peer must be told of an actor's death, if that peer owns the actor.
 func (ra *remoteActors) queueDeathNotice(a *actor, death *mobulav1.ErrorValue) {
-	ra.notices = append(ra.notices, deathNotice{a, death})
+	if !a.Remote() && a.creation.forwardedHere() {
+		ra.notices = append(ra.notices, deathNotice{a, death})
+	}
 }
 
 // sendDeathNotices sends the queued death notices. Call it after the results of the actors' calls have been sent.
@@ -133,33 +109,19 @@ func (ra *remoteActors) onActorGone(s *session, m *mobulav1.ActorGone) error {
 	return nil
 }
 
-// routeLost returns the cause with which calls fail if the link to their actor has closed.
-func routeLost() *mobulav1.ErrorValue {
+// holdLost returns the cause for a handle whose hold was lost with a link.
+func holdLost() *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "the node through which the actor was reached was lost", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "the node at which the handle was held was lost", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}
 }
 
-// redirectCalls moves the calls and the aliases of an actor whose node was lost to the actor's next record.
-func (ra *remoteActors) redirectCalls(previous, next *actor, options *mobulav1.Options, cause *mobulav1.ErrorValue) {
-	for _, other := range previous.route.aliases {
-		ra.actors.set(other.id, next)
-	}
-	next.inheritRoute(previous)
-	if previous.State() == lifecycle.Restarting {
-		ra.lifecycle.TransferCalls(&previous.Actor, &next.Actor, options.GetMaxTaskRetries(), cause, ra.loop.now())
-		ra.loop.applyLifecycleEffects()
-	}
-}
-
-// rerouteCalls moves the calls on previous routes over a closed link to their actors, if those actors are detached and
-// so outlive the peer.
-func (ra *remoteActors) rerouteCalls(l *link, cause *mobulav1.ErrorValue) {
-	for _, remote := range slices.Clone(l.Actors()) {
-		a := ra.actors.get(actorOf(remote).id)
-		if a != nil && a.route.previous == actorOf(remote) && a.detached() && a.State() != lifecycle.Dead {
-			ra.lifecycle.RerouteCalls(remote, &a.Actor, callerOf, cause, ra.loop.now())
-			a.route.dropPrevious(ra.lifecycle)
+// dropCallsOf drops the calls of a closed link that have not started. The peer retries them or reports them as failed, so they must not
+// start after its later calls.
+func (ra *remoteActors) dropCallsOf(l *link) {
+	for _, aid := range ra.actors.sortedIDs() {
+		if a := ra.actors.get(aid); a != nil && a.Waiting() > 0 {
+			ra.lifecycle.Routing().RefuseQueued(&a.Actor, func(call *lifecycle.Task) bool { return taskBehind(call).from.link == l }, ra.loop.now())
 		}
 	}
 	ra.loop.applyLifecycleEffects()

@@ -198,7 +198,7 @@ func (rp *activityReporter) addCalls(a *actor, add func(stateapi.Waiting)) {
 // describeStart says how far the start of an actor that is not alive has come.
 func describeStart(a *actor) string {
 	if a.Remote() {
-		return "is being restarted by its owner"
+		return "is on another node, which is being looked for"
 	}
 	switch t := taskBehind(a.CreationTask()); {
 	case t.forwardedTo() != nil:

@@ -199,7 +199,7 @@ func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav
 func (ar *actorResolver) askNodeForActor(ctx context.Context, s *session, node id.Node, q *mobulav1.GetActor, r *mobulav1.Reply) error {
 	opening, cancel := context.WithTimeout(ctx, lookupDialTimeout)
 	defer cancel()
-	l, err := ar.peers.linkTo(opening, s.job, node)
+	l, err := ar.peers.linkForCalls(opening, s.job, node, nil)
 	if err != nil {
 		return err
 	}

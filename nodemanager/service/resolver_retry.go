@@ -19,8 +19,7 @@ const (
 	reresolvePause = 100 * time.Millisecond
 )
 
-// reresolve searches in the background for a detached actor, which may outlive the lost peer through which it was found. Its calls wait
-// in the meantime. done is called under the lock when the actor has been found, is no longer needed, or cannot be found.
+// reresolve searches in the background for a detached actor, which may outlive the lost peer through which it was found. done is called under the lock when the actor has been found, is no longer needed, or cannot be found.
 func (ar *actorResolver) reresolve(o *ownership.Object, j *job, lost id.Node, done func()) {
 	s := ar.loop.internalSession(j)
 	ar.loop.goBackground(func() {
@@ -63,7 +62,7 @@ func (ar *actorResolver) reresolveOnce(ctx context.Context, s *session, aid id.A
 	return err == nil || durable || string(needs.GetNodeId()) != string(lost[:])
 }
 
-// onFoundAt records that a peer has returned a handle for a name. If the handle has no link, its calls go through that peer from now on.
+// onFoundAt records that a peer has returned a handle for a name. If the handle has no link, it is held at that peer from now on.
 func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.GetActor, found *mobulav1.ActorFound) {
 	b, ok := o.Producer.(*borrowedObject)
 	if !ok {
@@ -83,8 +82,5 @@ func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.
 	ar.remote.requestFromOwner(o)
 	if action == ownertransfer.KillActor {
 		ar.remoteActors.killAt(l, o.ID.Task())
-	}
-	if previous := ar.remoteActors.ofHandle(o); previous != nil {
-		ar.remoteActors.redirectCalls(previous, ar.remoteActors.add(previous.id, o, found.GetClass()), options, routeLost())
 	}
 }

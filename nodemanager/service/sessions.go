@@ -292,6 +292,7 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 		if j.driverLink != nil && j.driver != nil && from.known() && from.node != ss.id {
 			j.learnDriverNode(from)
 		}
+		j.closeReplaced(l.node, h)
 		j.addLink(l)
 		ss.peers.attach(s, l, j)
 		if j.driverLink != nil && j.driver == nil && l.toDriver { // Detached actors have kept the job here while the driver's node was cut off.

@@ -181,8 +181,10 @@ func (sb *spillback) forward(l *link, t *task) {
 	}
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		m.ActorId = a.id[:] // The caller may have used an alias, which only this node knows.
-		m.Caller = callerNumber(t.caller(m))
+		m.Caller, m.Incarnation = callerNumber(t.caller(m)), a.Route()
+		m.CallAttempt, m.CallerRetries = t.Attempt(), t.CallerRetries()
 	}
+	sb.actors.announceAliases(l, t.refs[t.Args:])
 	markShared(t.tmpl.job, l.job, t.refs) // The called actor may belong to another job.
 	if m.TimeoutNs > 0 {
 		m.TimeoutNs = max(1, m.TimeoutNs-(sb.loop.now()-t.submitted))
@@ -248,7 +250,11 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 	}
 	if v.Failed {
 		e.task = nil // the remaining results carry the same error
-		sb.onForwardedFailed(l, t, v, sb.loop.now()-e.sent)
+		if why := m.GetReturned(); why != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+			sb.onCallReturned(t, why, errorvalue.Decode(v.Encoded), sb.loop.now()-e.sent)
+		} else {
+			sb.onForwardedFailed(l, t, v, sb.loop.now()-e.sent)
+		}
 		return nil
 	}
 	if handle := t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR; handle || o.Value() == nil {
@@ -295,11 +301,6 @@ func (sb *spillback) onForwardedFailed(l *link, t *task, v *ownership.Value, ran
 		return
 	}
 	sb.lifecycle.Returned(&t.Task, ran, sb.loop.now())
-	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && isCallDecline(e) {
-		if e = sb.onCallDeclined(l, t, e); e == nil {
-			return
-		}
-	}
 	sb.lifecycle.Failed(&t.Task, e, false, sb.loop.now())
 	sb.loop.applyLifecycleEffects()
 	sb.refill(l, t.tmpl)

@@ -1,8 +1,6 @@
 package service
 
 import (
-	"google.golang.org/protobuf/proto"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -83,26 +81,16 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	sb.loop.applyLifecycleEffects()
 }
 
-// onCallDeclined handles a call that a peer has returned with the decline that actors_route.go describes. It returns the error with which
-// the call must fail on this node, or nil if the call is queued again.
-func (sb *spillback) onCallDeclined(l *link, t *task, decline *mobulav1.ErrorValue) *mobulav1.ErrorValue {
-	switch a := sb.actors.get(t.actor().id); {
-	case t.Stopped() != nil:
-		stopped := proto.CloneOf(t.Stopped())
-		stopped.Execution = decline.GetExecution()
-		return stopped
-	case a != nil && a.requeues(t):
-		t.markRequeued()
-		sb.reconstruction.awaitItemsAt(l, t)
-		sb.lifecycle.MoveCall(&t.Task, &a.Actor, callerOf(&t.Task), decline.GetExecution(), sb.loop.now())
-		sb.loop.applyLifecycleEffects()
-		sb.remote.releaseLenderIfUnused(a.handle)
-		return nil
-	case t.forwardedHere(): // The call returns to the peer that has forwarded it.
-		t.markReturned()
-		if a != nil {
-			a.route.noteDecline(callerOf(&t.Task))
-		}
+// onCallReturned handles a call that the actor's node has returned without an outcome.
+func (sb *spillback) onCallReturned(t *task, why mobulav1.CallReturn, e *mobulav1.ErrorValue, ran int64) {
+	switch why {
+	case mobulav1.CallReturn_CALL_RETURN_RETRYABLE:
+		sb.lifecycle.Returned(&t.Task, ran, sb.loop.now())
+		sb.lifecycle.Failed(&t.Task, e, true, sb.loop.now())
+	case mobulav1.CallReturn_CALL_RETURN_REFUSED:
+		sb.lifecycle.Routing().CallReturned(&t.Task, nil, sb.loop.now())
+	default:
+		sb.lifecycle.Routing().CallReturned(&t.Task, e, sb.loop.now())
 	}
-	return decline
+	sb.loop.applyLifecycleEffects()
 }

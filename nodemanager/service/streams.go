@@ -32,7 +32,6 @@ type streamRouter struct {
 // it.
 type remoteItems interface {
 	get(key id.Object) *remoteObject
-	handOverToRepeat(t *task, o *ownership.Object) bool
 	release(oid id.Object)
 	trackHeld(l *link, o *ownership.Object)
 }
@@ -107,8 +106,7 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 	if o != nil {
 		x, _ := o.Producer.(*item)
 		own := x != nil && x.task == t
-		if x != nil && x.recovery.Awaited() && (own || t.forwardedHere() && t.actor() != nil) { // Another node may repeat the same call.
-			sr.offerItem(t, o, wanted && !own)
+		if own && x.recovery.Awaited() {
 			return sr.reconstruction.replaceItem(s, x, encoded)
 		}
 		if v := o.Value(); own || v != nil && v.Stored && sr.remote.get(oid) == nil { // in the second case, the value from an earlier run is local
@@ -137,7 +135,7 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 }
 
 // enterItem adds a pending item to the directory. old is the object that has the item's id, or nil. If old is a borrowed object without a
-// local value, it becomes the item, so that its waiters get the new value. So does a lost item of an earlier run of the call.
+// local value, it becomes the item, so that its waiters get the new value.
 func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object) *item {
 	x := &item{task: t, object: old}
 	x.recovery.Record = x
@@ -145,7 +143,6 @@ func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object)
 	case old != nil && (awaitingOwner(old) || remote != nil && remote.object == old && taskOfObject(old) == nil && (old.Value() == nil || old.Value().Stored)):
 		sr.dir.MarkLost(old)
 		sr.remote.release(oid)
-	case old != nil && sr.remote.handOverToRepeat(t, old):
 	default:
 		if x.object = &x.own; old != nil {
 			sr.dir.Supersede(old) // old belongs to a failed task with the same id

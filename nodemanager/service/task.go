@@ -38,7 +38,6 @@ type extras struct {
 	returned         bool                // the task was returned to its owner, and is left out of this node's history
 	movedRetry       bool                // a peer has returned the task between two attempts
 	keepsChildren    bool                // the task was cancelled without the tasks that it has submitted
-	cameBack         bool                // a peer has forwarded the call back to this node, which has declined it
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 	orphan           *orphanMark         // set once the task's creator has died
 	groups           []createdGroup      // the groups that the task, or the actor that it constructs, has created
@@ -200,12 +199,6 @@ func (t *task) endRun() { t.Run = 0 }
 
 // markReturned notes that the task goes back to its owner, and so is left out of this node's history.
 func (t *task) markReturned() { t.extend().returned = true }
-
-// markCameBack notes that a peer has forwarded the call back to this node, which declines it.
-func (t *task) markCameBack() { t.extend().cameBack = true }
-
-// markRequeued notes that the decline of a call has arrived, and that the call is queued on this node.
-func (t *task) markRequeued() { t.extend().cameBack = false }
 
 // startTimer starts the timer of the deadline or of the cancellation's grace period. expire runs without the lock.
 func (t *task) startTimer(d time.Duration, expire func()) {

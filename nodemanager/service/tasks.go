@@ -59,9 +59,7 @@ type actorSubmitter interface {
 type remoteResults interface {
 	adoptResult(t *task, index uint32, o *ownership.Object) bool
 	count() int
-	declineIfOwn(s *session, m *mobulav1.Submit, results uint32) bool
 	get(key id.Object) *remoteObject
-	releaseLenderIfUnused(o *ownership.Object)
 	requestFromOwner(o *ownership.Object)
 	returnResult(t *task, o *ownership.Object, failure []byte) bool
 }
@@ -110,9 +108,6 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("a task's name of %d bytes is not UTF-8 of at most %d bytes", len(name), ts.limits.name)}
 	}
 	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m) { // A stream is never shared, because its items would have to be sent again.
-		return nil
-	}
-	if s.link != nil && ts.remote.declineIfOwn(s, m, tmpl.returns) {
 		return nil
 	}
 	t := &task{
@@ -365,9 +360,6 @@ func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	ts.templates.release(t.tmpl)
 	ts.jobs.resumeCredit(t.tmpl.job)
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
-		if a.Remote() {
-			ts.remote.releaseLenderIfUnused(a.handle)
-		}
 		ts.dir.Drop(a.handle) // The call held the actor.
 	}
 }
@@ -416,7 +408,7 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	d := proto.CloneOf(e)
 	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		if t.HasRun() && !t.isForwardedCreation() && (!t.extras().returned || isCallDecline(e)) {
+		if t.HasRun() && !t.isForwardedCreation() && !t.extras().returned && !t.isPeerCall() {
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		}
 	}
@@ -440,6 +432,12 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 // ran here, even if it starts a later incarnation, because the owner must be able to tell that this node has declined it.
 func (t *task) isForwardedCreation() bool {
 	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (t.actor() == nil || t.actor().creation == t)
+}
+
+// isPeerCall reports whether a task is a call from another node. Its errors say only whether this attempt ran, because the caller's node knows
+// the earlier attempts.
+func (t *task) isPeerCall() bool {
+	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD
 }
 
 // errorMax is the largest size of an encoded error. The error must fit into a frame together with the frame's other fields.

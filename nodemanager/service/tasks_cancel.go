@@ -37,7 +37,7 @@ func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 				producer.state.Apply(ownertransfer.Stop)
 			}
 		}
-		if x := ts.remote.get(oid); x != nil && o.Value() == nil && (isBorrowed(o) || x.awaited) {
+		if x := ts.remote.get(oid); x != nil && o.Value() == nil && isBorrowed(o) {
 			ts.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, m)
 		}
 	}

@@ -24,9 +24,7 @@ func (n *Node) stopUndetached(j *job) {
 	for _, t := range unfinished {
 		tasks = append(tasks, &t.Task)
 	}
-	// The owner of a remote actor decides whether it stops. Until then, the job's detached actors may call it.
-	actors := slices.DeleteFunc(n.actors.ofJob(j), (*lifecycle.Actor).Remote)
-	n.lifecycle.JobDetached(&j.Job, actors, tasks, n.loop.now())
+	n.lifecycle.JobDetached(&j.Job, n.actors.ofJob(j), tasks, n.loop.now())
 	n.groups.removeWithDriver(j)
 }
 
@@ -34,6 +32,7 @@ func (n *Node) stopUndetached(j *job) {
 func (n *Node) endJob(j *job) {
 	n.ownerTransfers.handOver(j)
 	n.lifecycle.JobEnding(&j.Job, n.actors.ofJob(j), n.loop.now())
+	n.router.endJob(j)
 	n.remoteActors.sendDeathNotices() // An owner that read the Goodbye first would restart the actor whose death has ended the job.
 	n.spillback.endJob(j)
 	n.groups.removeAllOf(j)
@@ -123,7 +122,11 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		n.ownerTransfers.searchDetached(l, cause)
 		n.reborrower.linkEnded(l, cause)
 	}
-	n.remoteActors.rerouteCalls(l, cause)
+	n.locator.linkEnded(l)
+	n.router.linkEnded(l, cause)
+	if !l.saidGoodbye {
+		n.remoteActors.dropCallsOf(l)
+	}
 	n.spillback.nodeLost(l, cause)
 	n.remote.nodeLost(l, cause)
 	n.groups.nodeLost(l)
@@ -153,6 +156,8 @@ func (n *Node) objectFreed(o *ownership.Object) {
 		n.remote.release(o.ID)
 		n.reconstruction.becameLocal(o)
 	}
+	n.router.handleFreed(o)
+	n.actors.forgetAlias(o)
 	switch m := o.Producer.(type) {
 	case *task:
 		if m.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && o == m.object() {

@@ -25,15 +25,7 @@ type Cause struct {
 
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
-	{"a pickled handle has no route", "3", []Symptom{callFails, valueIsLost}, usesAPickledHandle},
 	{"a peer retries a task without telling the owner", "3", []Symptom{taskRunsTooOften}, wasRetriedByAPeer},
-	{"a kill passes through other nodes", "3", []Symptom{survivesKill}, runsAwayFromItsOwner},
-	{
-		"a call passes through a third node", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, streamGap, hang},
-		isRelayed,
-	},
-	{"a call that passes through a node twice leaves its lineage there", "3", []Symptom{leftOnNode}, passesThroughANodeTwice},
-	{"a call needs its job on a node that drains", "3", []Symptom{lookupFails, callFails}, needsADrainingNode},
 	{
 		"each node decides alone what outlives a driver", "4",
 		[]Symptom{stopsWithDriver, survivesDriver, wrongRecord, twoWithOneName, lookupFails, callFails, valueIsLost},
@@ -42,10 +34,6 @@ var Causes = []*Cause{
 	{"the exit of a driver cancels calls of a detached actor", "4", []Symptom{callFails}, isCancelledWithADriver},
 	{"a peer can create an actor before its job is recorded", "4", []Symptom{callFails}, precedesItsJobRecord},
 	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, hang}, lostAGroupOwner},
-	{
-		"the route of a call is the link over which its handle came", "3", []Symptom{callFails, callRunsTooOften, outOfOrder, hasRun, hang},
-		lostItsRoute,
-	},
 	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, lostAMiddleNode},
 	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
 	{
@@ -60,7 +48,7 @@ var Causes = []*Cause{
 	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
 	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
-	{"a node that has refused a constructor keeps the entry of an actor that it has called", "7", []Symptom{leftOnNode}, refusedAnActorThatItCalls},
+	{"an alias is known only to the node that has created it", "7", []Symptom{callFails}, callsAnUnknownAlias},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
 	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, lostAnObjectOwner},
 }
@@ -119,40 +107,9 @@ func (l *link) belongsTo(j *job) bool {
 	return false
 }
 
-// isRelayed reports whether a call went to a node that has not run its actor, or was passed on by any node but its caller's.
-func isRelayed(h *history, v *violation) bool {
-	return anyNeed(h, v, func(call *work) bool {
-		hosts := h.handlers(call)
-		return slices.ContainsFunc(h.hops(call), func(hop hop) bool { return hop.from != call.owner() || !slices.Contains(hosts, hop.to) })
-	}, scenario.Call)
-}
-
-// passesThroughANodeTwice reports whether only objects are left, and a call with a stored result was sent to one node twice.
-func passesThroughANodeTwice(h *history, v *violation) bool {
-	return strings.Contains(v.text, "objects are left") && !strings.Contains(v.text, "actors are left") && slices.ContainsFunc(h.works, func(x *work) bool {
-		hops := h.hops(x)
-		return x.op.Kind == scenario.Call && x.op.Stored && slices.ContainsFunc(hops, func(first hop) bool {
-			return strings.HasPrefix(v.text, first.to.name+":") && count(hops, func(other hop) bool { return other.to == first.to }) > 1
-		})
-	})
-}
-
-// refusedAnActorThatItCalls reports whether a dead actor is left, and a constructor that has never run was sent to the node of a caller.
-func refusedAnActorThatItCalls(h *history, v *violation) bool {
-	return strings.HasSuffix(v.text, " is DEAD.") && slices.ContainsFunc(h.works, func(call *work) bool {
-		return call.op.Kind == scenario.Call && call.actor != nil && len(call.actor.runs) == 0 && slices.ContainsFunc(h.hops(call.actor), func(hop hop) bool {
-			return hop.to == call.owner() && strings.HasPrefix(v.text, hop.to.name+":")
-		})
-	})
-}
-
-// lostItsRoute reports whether a link of the caller's node has closed, over which the actor's handle had travelled.
-func lostItsRoute(h *history, v *violation) bool {
-	return anyNeed(h, v, func(call *work) bool {
-		return slices.ContainsFunc(closedLinks(h, v.at+commitTime), func(l *link) bool { // A job's calls fail just before its links close.
-			return slices.ContainsFunc(needs(h, call.actor), func(x *work) bool { return x.op.Kind == scenario.Actor && l.mentions(x) })
-		})
-	}, scenario.Call)
+// callsAnUnknownAlias reports whether a call through the handle of a get-if-exists has found no node that knows the handle's id.
+func callsAnUnknownAlias(_ *history, v *violation) bool {
+	return v.work != nil && v.work.actor != nil && v.work.actor.op.GetIfExists && strings.Contains(v.err.GetMessage(), "is not known to")
 }
 
 // outlastsItsDriver reports whether work that is not detached itself was in a job with a detached actor, after the driver had exited.
@@ -167,10 +124,6 @@ func outlastsItsDriver(h *history, v *violation) bool {
 
 func isCancelledWithADriver(h *history, v *violation) bool {
 	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && slices.ContainsFunc(h.jobs, func(j *job) bool { return j.exited != 0 && j.exited <= v.at })
-}
-
-func usesAPickledHandle(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool { return x.pickled })
 }
 
 // wasRetriedByAPeer reports whether one Submit frame has led to several attempts of a task.
@@ -196,13 +149,6 @@ func passesThroughAGroupOwner(h *history, v *violation) bool {
 			return hop.to == x.group.owner() && !slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
 		})
 	})
-}
-
-// needsADrainingNode reports whether the owner or a host of an actor was draining.
-func needsADrainingNode(h *history, v *violation) bool {
-	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && anyNeed(h, v, func(x *work) bool {
-		return slices.ContainsFunc(h.handlers(x), func(n *node) bool { return n.draining })
-	}, scenario.Actor)
 }
 
 // lostItsJobLink reports whether a fault has closed a link of some work's job, on a node that has created or run the work. A detached actor

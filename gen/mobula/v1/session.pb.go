@@ -341,6 +341,63 @@ func (Draining) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{2}
 }
 
+// Why a node returns a call to the caller's node, which alone retries calls.
+type CallReturn int32
+
+const (
+	// The result is the call's outcome.
+	CallReturn_CALL_RETURN_UNSPECIFIED CallReturn = 0
+	// The route is outdated, and the call has not started. All later calls on that route are refused too.
+	CallReturn_CALL_RETURN_REFUSED CallReturn = 1
+	// The incarnation has ended, and the call may have started. All later calls on that route are refused.
+	CallReturn_CALL_RETURN_INTERRUPTED CallReturn = 2
+	// The method has raised an error for which the call's options ask for a retry.
+	CallReturn_CALL_RETURN_RETRYABLE CallReturn = 3
+)
+
+// Enum value maps for CallReturn.
+var (
+	CallReturn_name = map[int32]string{
+		0: "CALL_RETURN_UNSPECIFIED",
+		1: "CALL_RETURN_REFUSED",
+		2: "CALL_RETURN_INTERRUPTED",
+		3: "CALL_RETURN_RETRYABLE",
+	}
+	CallReturn_value = map[string]int32{
+		"CALL_RETURN_UNSPECIFIED": 0,
+		"CALL_RETURN_REFUSED":     1,
+		"CALL_RETURN_INTERRUPTED": 2,
+		"CALL_RETURN_RETRYABLE":   3,
+	}
+)
+
+func (x CallReturn) Enum() *CallReturn {
+	p := new(CallReturn)
+	*p = x
+	return p
+}
+
+func (x CallReturn) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CallReturn) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_session_proto_enumTypes[3].Descriptor()
+}
+
+func (CallReturn) Type() protoreflect.EnumType {
+	return &file_mobula_v1_session_proto_enumTypes[3]
+}
+
+func (x CallReturn) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CallReturn.Descriptor instead.
+func (CallReturn) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{3}
+}
+
 // PlacementGroupStrategy says how the bundles of a group are placed on nodes.
 type PlacementGroupStrategy int32
 
@@ -386,11 +443,11 @@ func (x PlacementGroupStrategy) String() string {
 }
 
 func (PlacementGroupStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[3].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[4].Descriptor()
 }
 
 func (PlacementGroupStrategy) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[3]
+	return &file_mobula_v1_session_proto_enumTypes[4]
 }
 
 func (x PlacementGroupStrategy) Number() protoreflect.EnumNumber {
@@ -399,7 +456,7 @@ func (x PlacementGroupStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupStrategy.Descriptor instead.
 func (PlacementGroupStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{3}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{4}
 }
 
 // Op is the kind of the message.
@@ -459,11 +516,11 @@ func (x Location_Op) String() string {
 }
 
 func (Location_Op) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[4].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[5].Descriptor()
 }
 
 func (Location_Op) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[4]
+	return &file_mobula_v1_session_proto_enumTypes[5]
 }
 
 func (x Location_Op) Number() protoreflect.EnumNumber {
@@ -516,11 +573,11 @@ func (x Notice_Kind) String() string {
 }
 
 func (Notice_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[5].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
 }
 
 func (Notice_Kind) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[5]
+	return &file_mobula_v1_session_proto_enumTypes[6]
 }
 
 func (x Notice_Kind) Number() protoreflect.EnumNumber {
@@ -573,11 +630,11 @@ func (x Notice_Drain) String() string {
 }
 
 func (Notice_Drain) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
 }
 
 func (Notice_Drain) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[6]
+	return &file_mobula_v1_session_proto_enumTypes[7]
 }
 
 func (x Notice_Drain) Number() protoreflect.EnumNumber {
@@ -587,6 +644,71 @@ func (x Notice_Drain) Number() protoreflect.EnumNumber {
 // Deprecated: Use Notice_Drain.Descriptor instead.
 func (Notice_Drain) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18, 1}
+}
+
+// What the node can say.
+type ActorLocation_State int32
+
+const (
+	// The node does not have the actor. The nodes in `next` may know more.
+	ActorLocation_STATE_UNSPECIFIED ActorLocation_State = 0
+	// The actor runs on this node.
+	ActorLocation_STATE_RUNNING ActorLocation_State = 1
+	// The node is starting the actor or finding a host for it, and keeps its calls meanwhile.
+	ActorLocation_STATE_STARTING ActorLocation_State = 2
+	// The node will know more soon, for example because it is taking the actor over.
+	ActorLocation_STATE_PENDING ActorLocation_State = 3
+	// The actor has stopped on this node, but another node may restart it.
+	ActorLocation_STATE_STOPPED ActorLocation_State = 4
+	// The actor is permanently dead.
+	ActorLocation_STATE_DEAD ActorLocation_State = 5
+)
+
+// Enum value maps for ActorLocation_State.
+var (
+	ActorLocation_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_RUNNING",
+		2: "STATE_STARTING",
+		3: "STATE_PENDING",
+		4: "STATE_STOPPED",
+		5: "STATE_DEAD",
+	}
+	ActorLocation_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_RUNNING":     1,
+		"STATE_STARTING":    2,
+		"STATE_PENDING":     3,
+		"STATE_STOPPED":     4,
+		"STATE_DEAD":        5,
+	}
+)
+
+func (x ActorLocation_State) Enum() *ActorLocation_State {
+	p := new(ActorLocation_State)
+	*p = x
+	return p
+}
+
+func (x ActorLocation_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ActorLocation_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_session_proto_enumTypes[8].Descriptor()
+}
+
+func (ActorLocation_State) Type() protoreflect.EnumType {
+	return &file_mobula_v1_session_proto_enumTypes[8]
+}
+
+func (x ActorLocation_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ActorLocation_State.Descriptor instead.
+func (ActorLocation_State) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21, 0}
 }
 
 // Its lifecycle state.
@@ -630,11 +752,11 @@ func (x PlacementGroupInfo_State) String() string {
 }
 
 func (PlacementGroupInfo_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[9].Descriptor()
 }
 
 func (PlacementGroupInfo_State) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[7]
+	return &file_mobula_v1_session_proto_enumTypes[9]
 }
 
 func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
@@ -643,7 +765,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30, 0}
 }
 
 // Op is an operation on the table.
@@ -699,11 +821,11 @@ func (x KeyValue_Op) String() string {
 }
 
 func (KeyValue_Op) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[8].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[10].Descriptor()
 }
 
 func (KeyValue_Op) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[8]
+	return &file_mobula_v1_session_proto_enumTypes[10]
 }
 
 func (x KeyValue_Op) Number() protoreflect.EnumNumber {
@@ -712,7 +834,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -872,6 +994,8 @@ type Hello struct {
 	Previous []byte `protobuf:"bytes,62,opt,name=previous,proto3" json:"previous,omitempty"`
 	// Whether the client cannot receive descriptors. A portable node then sends none, because macOS would leave them open in the client.
 	NoDescriptors bool `protobuf:"varint,50,opt,name=no_descriptors,json=noDescriptors,proto3" json:"no_descriptors,omitempty"`
+	// Between nodes: the link is opened for calls of an actor, so a node that takes no new work accepts it too.
+	ForCalls      bool `protobuf:"varint,72,opt,name=for_calls,json=forCalls,proto3" json:"for_calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1177,6 +1301,13 @@ func (x *Hello) GetPrevious() []byte {
 func (x *Hello) GetNoDescriptors() bool {
 	if x != nil {
 		return x.NoDescriptors
+	}
+	return false
+}
+
+func (x *Hello) GetForCalls() bool {
+	if x != nil {
+		return x.ForCalls
 	}
 	return false
 }
@@ -1743,7 +1874,7 @@ type Submit struct {
 	Parent uint64 `protobuf:"varint,11,opt,name=parent,proto3" json:"parent,omitempty"`
 	// Names of the trailing arguments that were given by name.
 	Keywords []string `protobuf:"bytes,12,rep,name=keywords,proto3" json:"keywords,omitempty"`
-	// Between nodes: the incarnation of an actor that is created, or the attempt of a function task; 0 is the first.
+	// Between nodes: the incarnation of an actor that is created or called, or the attempt of a function task; 0 is the first.
 	Incarnation uint32 `protobuf:"varint,13,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Between nodes: the number of the actor's uncounted restarts, which draining a node caused. They do not count
 	// against max_restarts.
@@ -1755,7 +1886,11 @@ type Submit struct {
 	// Display name of the task, instead of the name in its template's options; at most Limits.name_bytes. See Welcome.submit_names.
 	Name string `protobuf:"bytes,21,opt,name=name,proto3" json:"name,omitempty"`
 	// W3C baggage of the caller; at most 8,192 bytes.
-	Baggage       string `protobuf:"bytes,30,opt,name=baggage,proto3" json:"baggage,omitempty"`
+	Baggage string `protobuf:"bytes,30,opt,name=baggage,proto3" json:"baggage,omitempty"`
+	// Between nodes, for a call of a method: the number of this attempt, from 1.
+	CallAttempt uint32 `protobuf:"varint,40,opt,name=call_attempt,json=callAttempt,proto3" json:"call_attempt,omitempty"`
+	// Between nodes, for a call of a method: the caller's node retries the call if this attempt is interrupted or raises a retryable error.
+	CallerRetries bool `protobuf:"varint,41,opt,name=caller_retries,json=callerRetries,proto3" json:"caller_retries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1914,6 +2049,20 @@ func (x *Submit) GetBaggage() string {
 		return x.Baggage
 	}
 	return ""
+}
+
+func (x *Submit) GetCallAttempt() uint32 {
+	if x != nil {
+		return x.CallAttempt
+	}
+	return 0
+}
+
+func (x *Submit) GetCallerRetries() bool {
+	if x != nil {
+		return x.CallerRetries
+	}
+	return false
 }
 
 // Put stores a client's value as an object.
@@ -2647,7 +2796,9 @@ type Result struct {
 	// Size of the value if only readiness is reported.
 	Size uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
 	// The inline value overflows its job's budget, so the client should drop its copy soon, and ask again if necessary.
-	Overflowing   bool `protobuf:"varint,6,opt,name=overflowing,proto3" json:"overflowing,omitempty"`
+	Overflowing bool `protobuf:"varint,6,opt,name=overflowing,proto3" json:"overflowing,omitempty"`
+	// Between nodes: why a call returns to its caller's node without an outcome. The value is then the error that explains it.
+	Returned      CallReturn `protobuf:"varint,16,opt,name=returned,proto3,enum=mobula.v1.CallReturn" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2722,6 +2873,13 @@ func (x *Result) GetOverflowing() bool {
 		return x.Overflowing
 	}
 	return false
+}
+
+func (x *Result) GetReturned() CallReturn {
+	if x != nil {
+		return x.Returned
+	}
+	return CallReturn_CALL_RETURN_UNSPECIFIED
 }
 
 // Notice is worker output or a warning, for the driver to show.
@@ -2838,6 +2996,7 @@ type Query struct {
 	//	*Query_StartPermit
 	//	*Query_OfferCode
 	//	*Query_Reborrow
+	//	*Query_LocateActor
 	//	*Query_Adopt
 	//	*Query_Leave
 	//	*Query_CopyBlock
@@ -3009,6 +3168,15 @@ func (x *Query) GetReborrow() *Reborrow {
 	return nil
 }
 
+func (x *Query) GetLocateActor() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_LocateActor); ok {
+			return x.LocateActor
+		}
+	}
+	return nil
+}
+
 func (x *Query) GetAdopt() []byte {
 	if x != nil {
 		if x, ok := x.Kind.(*Query_Adopt); ok {
@@ -3112,6 +3280,11 @@ type Query_Reborrow struct {
 	Reborrow *Reborrow `protobuf:"bytes,30,opt,name=reborrow,proto3,oneof"`
 }
 
+type Query_LocateActor struct {
+	// Where the calls of the actor with this id must go, 16 bytes. Only nodes ask this.
+	LocateActor []byte `protobuf:"bytes,72,opt,name=locate_actor,json=locateActor,proto3,oneof"`
+}
+
 type Query_Adopt struct {
 	// From a driver: a hold on an object of its earlier session, 20 bytes. The driver may use the id without waiting for the reply.
 	// Between nodes, the id of the earlier job follows.
@@ -3153,6 +3326,8 @@ func (*Query_StartPermit) isQuery_Kind() {}
 func (*Query_OfferCode) isQuery_Kind() {}
 
 func (*Query_Reborrow) isQuery_Kind() {}
+
+func (*Query_LocateActor) isQuery_Kind() {}
 
 func (*Query_Adopt) isQuery_Kind() {}
 
@@ -3216,6 +3391,152 @@ func (x *Reborrow) GetPath() []byte {
 	return nil
 }
 
+// What one node knows about the place of an actor.
+type ActorLocation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the node can say.
+	State ActorLocation_State `protobuf:"varint,1,opt,name=state,proto3,enum=mobula.v1.ActorLocation_State" json:"state,omitempty"`
+	// The actor, 16 bytes. It differs from the question's id if that creation has found another actor with its name.
+	ActorId []byte `protobuf:"bytes,2,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// The incarnation that calls must name.
+	Incarnation uint32 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The actor's max_task_retries.
+	CallRetries int32 `protobuf:"varint,4,opt,name=call_retries,json=callRetries,proto3" json:"call_retries,omitempty"`
+	// The actor's name; empty if it has none.
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// The nodes to ask next, at most two.
+	Next          []*PeerAddress `protobuf:"bytes,6,rep,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ActorLocation) Reset() {
+	*x = ActorLocation{}
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActorLocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActorLocation) ProtoMessage() {}
+
+func (x *ActorLocation) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActorLocation.ProtoReflect.Descriptor instead.
+func (*ActorLocation) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ActorLocation) GetState() ActorLocation_State {
+	if x != nil {
+		return x.State
+	}
+	return ActorLocation_STATE_UNSPECIFIED
+}
+
+func (x *ActorLocation) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *ActorLocation) GetIncarnation() uint32 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ActorLocation) GetCallRetries() int32 {
+	if x != nil {
+		return x.CallRetries
+	}
+	return 0
+}
+
+func (x *ActorLocation) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ActorLocation) GetNext() []*PeerAddress {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+// A node, and where it accepts connections.
+type PeerAddress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node, 16 bytes.
+	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Host and port.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerAddress) Reset() {
+	*x = PeerAddress{}
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerAddress) ProtoMessage() {}
+
+func (x *PeerAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerAddress.ProtoReflect.Descriptor instead.
+func (*PeerAddress) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PeerAddress) GetNodeId() []byte {
+	if x != nil {
+		return x.NodeId
+	}
+	return nil
+}
+
+func (x *PeerAddress) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // ServedModule records a module's schema with the job, and compares it with a caller's contract. The Reply has an error of kind STALE_STUBS if calls
 // cannot work.
 type ServedModule struct {
@@ -3232,7 +3553,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3244,7 +3565,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3257,7 +3578,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -3295,7 +3616,7 @@ type OfferCode struct {
 
 func (x *OfferCode) Reset() {
 	*x = OfferCode{}
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3307,7 +3628,7 @@ func (x *OfferCode) String() string {
 func (*OfferCode) ProtoMessage() {}
 
 func (x *OfferCode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3320,7 +3641,7 @@ func (x *OfferCode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
 func (*OfferCode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OfferCode) GetPath() string {
@@ -3350,7 +3671,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3683,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3696,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -3413,7 +3734,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3425,7 +3746,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3438,7 +3759,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -3499,7 +3820,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3832,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3845,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -3559,7 +3880,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3892,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3905,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -3607,7 +3928,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3619,7 +3940,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3632,7 +3953,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -3672,7 +3993,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +4005,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +4018,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -3760,7 +4081,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3772,7 +4093,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3785,7 +4106,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -3808,7 +4129,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +4141,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +4154,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NamedActor) GetName() string {
@@ -3865,7 +4186,7 @@ type GetActor struct {
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3877,7 +4198,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3890,7 +4211,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetActor) GetName() string {
@@ -3933,7 +4254,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3945,7 +4266,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3958,7 +4279,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -4005,7 +4326,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4338,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4351,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 // StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
@@ -4043,7 +4364,7 @@ type StartPermit struct {
 
 func (x *StartPermit) Reset() {
 	*x = StartPermit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4376,7 @@ func (x *StartPermit) String() string {
 func (*StartPermit) ProtoMessage() {}
 
 func (x *StartPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4389,7 @@ func (x *StartPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPermit.ProtoReflect.Descriptor instead.
 func (*StartPermit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -4082,7 +4403,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4415,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4428,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -4147,14 +4468,16 @@ type Reply struct {
 	// The objects that a Reborrow may borrow, as concatenated ids.
 	ObjectIds []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	// The bytes that Query.copy_block has read.
-	BlockData     []byte `protobuf:"bytes,50,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
+	BlockData []byte `protobuf:"bytes,50,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
+	// The answer to locate_actor. If the error is set too, the actor is dead.
+	Location      *ActorLocation `protobuf:"bytes,60,opt,name=location,proto3" json:"location,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4489,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4502,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -4280,6 +4603,13 @@ func (x *Reply) GetBlockData() []byte {
 	return nil
 }
 
+func (x *Reply) GetLocation() *ActorLocation {
+	if x != nil {
+		return x.Location
+	}
+	return nil
+}
+
 // ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
 type ActorFound struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4295,7 +4625,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4307,7 +4637,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4320,7 +4650,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -4359,7 +4689,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4371,7 +4701,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4384,7 +4714,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -4427,7 +4757,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4439,7 +4769,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4452,7 +4782,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -4505,7 +4835,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4847,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4860,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -4594,7 +4924,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4936,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4949,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -4670,7 +5000,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +5012,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +5025,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -4724,7 +5054,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4736,7 +5066,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4749,7 +5079,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -4771,7 +5101,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +5113,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +5126,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -4818,7 +5148,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4830,7 +5160,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4843,7 +5173,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -4910,7 +5240,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4922,7 +5252,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4935,7 +5265,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -5114,7 +5444,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5126,7 +5456,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5139,7 +5469,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -5188,7 +5518,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5200,7 +5530,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5213,7 +5543,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -5290,7 +5620,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5632,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5645,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -5356,7 +5686,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5698,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5711,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -5426,7 +5756,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5768,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5781,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -5502,7 +5832,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5514,7 +5844,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5527,7 +5857,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -5557,7 +5887,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5569,7 +5899,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5582,7 +5912,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -5610,7 +5940,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5622,7 +5952,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5635,7 +5965,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -5658,7 +5988,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +6000,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +6013,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -5713,7 +6043,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +6055,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +6068,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -5771,7 +6101,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5783,7 +6113,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5796,7 +6126,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -5831,7 +6161,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5843,7 +6173,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5856,7 +6186,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Exit) GetReason() string {
@@ -5874,7 +6204,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x8b\v\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xa8\v\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5922,7 +6252,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"reconnects\x12\x19\n" +
 	"\bmay_move\x18= \x01(\bR\amayMove\x12\x1a\n" +
 	"\bprevious\x18> \x01(\fR\bprevious\x12%\n" +
-	"\x0eno_descriptors\x182 \x01(\bR\rnoDescriptors\x1a<\n" +
+	"\x0eno_descriptors\x182 \x01(\bR\rnoDescriptors\x12\x1b\n" +
+	"\tfor_calls\x18H \x01(\bR\bforCalls\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -5976,7 +6307,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\x91\x04\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\xdb\x04\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -5999,7 +6330,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0foutlives_driver\x18\x0f \x01(\bR\x0eoutlivesDriver\x12\x16\n" +
 	"\x06caller\x18\x14 \x01(\aR\x06caller\x12\x12\n" +
 	"\x04name\x18\x15 \x01(\tR\x04name\x12\x18\n" +
-	"\abaggage\x18\x1e \x01(\tR\abaggage\"U\n" +
+	"\abaggage\x18\x1e \x01(\tR\abaggage\x12!\n" +
+	"\fcall_attempt\x18( \x01(\rR\vcallAttempt\x12%\n" +
+	"\x0ecaller_retries\x18) \x01(\bR\rcallerRetries\"U\n" +
 	"\x03Put\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1b\n" +
@@ -6071,14 +6404,15 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tOP_COPIED\x10\x04\x12\x10\n" +
 	"\fOP_ABANDONED\x10\x05\x12\v\n" +
 	"\aOP_KEEP\x10\x06\x12\v\n" +
-	"\aOP_KEPT\x10\a\"\xa3\x01\n" +
+	"\aOP_KEPT\x10\a\"\xd6\x01\n" +
 	"\x06Result\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x1b\n" +
 	"\tobject_id\x18\x03 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x04R\x04size\x12 \n" +
-	"\voverflowing\x18\x06 \x01(\bR\voverflowing\"\xdc\x02\n" +
+	"\voverflowing\x18\x06 \x01(\bR\voverflowing\x121\n" +
+	"\breturned\x18\x10 \x01(\x0e2\x15.mobula.v1.CallReturnR\breturned\"\xdc\x02\n" +
 	"\x06Notice\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.mobula.v1.Notice.KindR\x04kind\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x16\n" +
@@ -6097,7 +6431,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"DRAIN_MOVE\x10\x02\x12\x0e\n" +
 	"\n" +
-	"DRAIN_DONE\x10\x03\"\xdf\a\n" +
+	"DRAIN_DONE\x10\x03\"\x84\b\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -6114,7 +6448,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fstart_permit\x18\f \x01(\v2\x16.mobula.v1.StartPermitH\x00R\vstartPermit\x125\n" +
 	"\n" +
 	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x121\n" +
-	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrow\x12\x16\n" +
+	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrow\x12#\n" +
+	"\flocate_actor\x18H \x01(\fH\x00R\vlocateActor\x12\x16\n" +
 	"\x05adopt\x18< \x01(\fH\x00R\x05adopt\x12\x16\n" +
 	"\x05leave\x18= \x01(\bH\x00R\x05leave\x121\n" +
 	"\n" +
@@ -6125,7 +6460,25 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\bReborrow\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\fR\x04path\"V\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"\xe2\x02\n" +
+	"\rActorLocation\x124\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x1e.mobula.v1.ActorLocation.StateR\x05state\x12\x19\n" +
+	"\bactor_id\x18\x02 \x01(\fR\aactorId\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\rR\vincarnation\x12!\n" +
+	"\fcall_retries\x18\x04 \x01(\x05R\vcallRetries\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12*\n" +
+	"\x04next\x18\x06 \x03(\v2\x16.mobula.v1.PeerAddressR\x04next\"{\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTATE_RUNNING\x10\x01\x12\x12\n" +
+	"\x0eSTATE_STARTING\x10\x02\x12\x11\n" +
+	"\rSTATE_PENDING\x10\x03\x12\x11\n" +
+	"\rSTATE_STOPPED\x10\x04\x12\x0e\n" +
+	"\n" +
+	"STATE_DEAD\x10\x05\"@\n" +
+	"\vPeerAddress\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"V\n" +
 	"\fServedModule\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x1a\n" +
 	"\bcontract\x18\x02 \x01(\tR\bcontract\x12\x12\n" +
@@ -6203,7 +6556,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0eResourcesQuery\"\r\n" +
 	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\x9a\x06\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xd0\x06\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -6222,7 +6575,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"object_ids\x18\x1e \x01(\fR\tobjectIds\x12\x1d\n" +
 	"\n" +
-	"block_data\x182 \x01(\fR\tblockData\x1a8\n" +
+	"block_data\x182 \x01(\fR\tblockData\x124\n" +
+	"\blocation\x18< \x01(\v2\x18.mobula.v1.ActorLocationR\blocation\x1a8\n" +
 	"\n" +
 	"TotalEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -6410,7 +6764,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x14DRAINING_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eDRAINING_BEGUN\x10\x01\x12\x11\n" +
 	"\rDRAINING_LAST\x10\x02\x12\x12\n" +
-	"\x0eDRAINING_QUIET\x10\x03*\xe0\x01\n" +
+	"\x0eDRAINING_QUIET\x10\x03*z\n" +
+	"\n" +
+	"CallReturn\x12\x1b\n" +
+	"\x17CALL_RETURN_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13CALL_RETURN_REFUSED\x10\x01\x12\x1b\n" +
+	"\x17CALL_RETURN_INTERRUPTED\x10\x02\x12\x19\n" +
+	"\x15CALL_RETURN_RETRYABLE\x10\x03*\xe0\x01\n" +
 	"\x16PlacementGroupStrategy\x12(\n" +
 	"$PLACEMENT_GROUP_STRATEGY_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dPLACEMENT_GROUP_STRATEGY_PACK\x10\x01\x12#\n" +
@@ -6430,151 +6790,159 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_session_proto_rawDescData
 }
 
-var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
 	(Draining)(0),                 // 2: mobula.v1.Draining
-	(PlacementGroupStrategy)(0),   // 3: mobula.v1.PlacementGroupStrategy
-	(Location_Op)(0),              // 4: mobula.v1.Location.Op
-	(Notice_Kind)(0),              // 5: mobula.v1.Notice.Kind
-	(Notice_Drain)(0),             // 6: mobula.v1.Notice.Drain
-	(PlacementGroupInfo_State)(0), // 7: mobula.v1.PlacementGroupInfo.State
-	(KeyValue_Op)(0),              // 8: mobula.v1.KeyValue.Op
-	(*FunctionInfo)(nil),          // 9: mobula.v1.FunctionInfo
-	(*Hello)(nil),                 // 10: mobula.v1.Hello
-	(*Limits)(nil),                // 11: mobula.v1.Limits
-	(*Welcome)(nil),               // 12: mobula.v1.Welcome
-	(*Refused)(nil),               // 13: mobula.v1.Refused
-	(*Goodbye)(nil),               // 14: mobula.v1.Goodbye
-	(*CallSite)(nil),              // 15: mobula.v1.CallSite
-	(*Submit)(nil),                // 16: mobula.v1.Submit
-	(*Put)(nil),                   // 17: mobula.v1.Put
-	(*Hold)(nil),                  // 18: mobula.v1.Hold
-	(*Release)(nil),               // 19: mobula.v1.Release
-	(*Get)(nil),                   // 20: mobula.v1.Get
-	(*Cancel)(nil),                // 21: mobula.v1.Cancel
-	(*KillActor)(nil),             // 22: mobula.v1.KillActor
-	(*Credit)(nil),                // 23: mobula.v1.Credit
-	(*Vacancy)(nil),               // 24: mobula.v1.Vacancy
-	(*Location)(nil),              // 25: mobula.v1.Location
-	(*Result)(nil),                // 26: mobula.v1.Result
-	(*Notice)(nil),                // 27: mobula.v1.Notice
-	(*Query)(nil),                 // 28: mobula.v1.Query
-	(*Reborrow)(nil),              // 29: mobula.v1.Reborrow
-	(*ServedModule)(nil),          // 30: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 31: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 32: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 33: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 34: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 35: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 36: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 37: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 38: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 39: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 40: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 41: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 42: mobula.v1.ResourcesQuery
-	(*StartPermit)(nil),           // 43: mobula.v1.StartPermit
-	(*ExplainTask)(nil),           // 44: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 45: mobula.v1.Reply
-	(*ActorFound)(nil),            // 46: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 47: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 48: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 49: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 50: mobula.v1.Grant
-	(*Freed)(nil),                 // 51: mobula.v1.Freed
-	(*Unpin)(nil),                 // 52: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 53: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 54: mobula.v1.Collect
-	(*Execute)(nil),               // 55: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 56: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 57: mobula.v1.Done
-	(*Yield)(nil),                 // 58: mobula.v1.Yield
-	(*Consumed)(nil),              // 59: mobula.v1.Consumed
-	(*Blocked)(nil),               // 60: mobula.v1.Blocked
-	(*Awaited)(nil),               // 61: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 62: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 63: mobula.v1.Revoke
-	(*Revoked)(nil),               // 64: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 65: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 66: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 67: mobula.v1.Exit
-	nil,                           // 68: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 69: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 70: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 71: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 72: mobula.v1.Reply.TotalEntry
-	nil,                           // 73: mobula.v1.Reply.AvailableEntry
-	nil,                           // 74: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 75: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 76: mobula.v1.Language
-	(*ErrorValue)(nil),            // 77: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 78: mobula.v1.RefArg
-	(*Block)(nil),                 // 79: mobula.v1.Block
-	(*Template)(nil),              // 80: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 81: mobula.v1.ResolvedArg
+	(CallReturn)(0),               // 3: mobula.v1.CallReturn
+	(PlacementGroupStrategy)(0),   // 4: mobula.v1.PlacementGroupStrategy
+	(Location_Op)(0),              // 5: mobula.v1.Location.Op
+	(Notice_Kind)(0),              // 6: mobula.v1.Notice.Kind
+	(Notice_Drain)(0),             // 7: mobula.v1.Notice.Drain
+	(ActorLocation_State)(0),      // 8: mobula.v1.ActorLocation.State
+	(PlacementGroupInfo_State)(0), // 9: mobula.v1.PlacementGroupInfo.State
+	(KeyValue_Op)(0),              // 10: mobula.v1.KeyValue.Op
+	(*FunctionInfo)(nil),          // 11: mobula.v1.FunctionInfo
+	(*Hello)(nil),                 // 12: mobula.v1.Hello
+	(*Limits)(nil),                // 13: mobula.v1.Limits
+	(*Welcome)(nil),               // 14: mobula.v1.Welcome
+	(*Refused)(nil),               // 15: mobula.v1.Refused
+	(*Goodbye)(nil),               // 16: mobula.v1.Goodbye
+	(*CallSite)(nil),              // 17: mobula.v1.CallSite
+	(*Submit)(nil),                // 18: mobula.v1.Submit
+	(*Put)(nil),                   // 19: mobula.v1.Put
+	(*Hold)(nil),                  // 20: mobula.v1.Hold
+	(*Release)(nil),               // 21: mobula.v1.Release
+	(*Get)(nil),                   // 22: mobula.v1.Get
+	(*Cancel)(nil),                // 23: mobula.v1.Cancel
+	(*KillActor)(nil),             // 24: mobula.v1.KillActor
+	(*Credit)(nil),                // 25: mobula.v1.Credit
+	(*Vacancy)(nil),               // 26: mobula.v1.Vacancy
+	(*Location)(nil),              // 27: mobula.v1.Location
+	(*Result)(nil),                // 28: mobula.v1.Result
+	(*Notice)(nil),                // 29: mobula.v1.Notice
+	(*Query)(nil),                 // 30: mobula.v1.Query
+	(*Reborrow)(nil),              // 31: mobula.v1.Reborrow
+	(*ActorLocation)(nil),         // 32: mobula.v1.ActorLocation
+	(*PeerAddress)(nil),           // 33: mobula.v1.PeerAddress
+	(*ServedModule)(nil),          // 34: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 35: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 36: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 37: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 38: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 39: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 40: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 41: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 42: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 43: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 44: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 45: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 46: mobula.v1.ResourcesQuery
+	(*StartPermit)(nil),           // 47: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 48: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 49: mobula.v1.Reply
+	(*ActorFound)(nil),            // 50: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 51: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 52: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 53: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 54: mobula.v1.Grant
+	(*Freed)(nil),                 // 55: mobula.v1.Freed
+	(*Unpin)(nil),                 // 56: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 57: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 58: mobula.v1.Collect
+	(*Execute)(nil),               // 59: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 60: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 61: mobula.v1.Done
+	(*Yield)(nil),                 // 62: mobula.v1.Yield
+	(*Consumed)(nil),              // 63: mobula.v1.Consumed
+	(*Blocked)(nil),               // 64: mobula.v1.Blocked
+	(*Awaited)(nil),               // 65: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 66: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 67: mobula.v1.Revoke
+	(*Revoked)(nil),               // 68: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 69: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 70: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 71: mobula.v1.Exit
+	nil,                           // 72: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 73: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 74: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 75: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 76: mobula.v1.Reply.TotalEntry
+	nil,                           // 77: mobula.v1.Reply.AvailableEntry
+	nil,                           // 78: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 79: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 80: mobula.v1.Language
+	(*ErrorValue)(nil),            // 81: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 82: mobula.v1.RefArg
+	(*Block)(nil),                 // 83: mobula.v1.Block
+	(*Template)(nil),              // 84: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 85: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	76, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
-	9,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	68, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
-	11, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	77, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	77, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	78, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	80, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	11, // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
+	72, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	13, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
+	81, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	81, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	82, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	2,  // 8: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	77, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
-	4,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
-	5,  // 11: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	6,  // 12: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
-	40, // 13: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	41, // 14: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	42, // 15: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	44, // 16: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	32, // 17: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	33, // 18: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	35, // 19: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	36, // 20: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	38, // 21: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	30, // 22: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	43, // 23: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	31, // 24: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	29, // 25: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	79, // 26: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
-	34, // 27: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 28: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	69, // 29: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	70, // 30: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	71, // 31: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	3,  // 32: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	7,  // 33: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	34, // 34: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	8,  // 35: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	77, // 36: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	46, // 37: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	47, // 38: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	72, // 39: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	73, // 40: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	37, // 41: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	39, // 42: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	74, // 43: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	80, // 44: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	77, // 45: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	79, // 46: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	81, // 47: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	75, // 48: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	81, // 49: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	61, // 50: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	61, // 51: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	77, // 52: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	81, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	5,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
+	3,  // 11: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
+	6,  // 12: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
+	7,  // 13: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
+	44, // 14: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	45, // 15: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	46, // 16: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	48, // 17: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	36, // 18: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	37, // 19: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	39, // 20: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	40, // 21: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	42, // 22: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	34, // 23: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	47, // 24: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	35, // 25: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	31, // 26: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	83, // 27: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	8,  // 28: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	33, // 29: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	38, // 30: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	4,  // 31: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	73, // 32: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	74, // 33: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	75, // 34: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	4,  // 35: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	9,  // 36: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	38, // 37: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	10, // 38: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	81, // 39: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	50, // 40: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	51, // 41: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	76, // 42: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	77, // 43: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	41, // 44: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	43, // 45: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	78, // 46: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	32, // 47: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	84, // 48: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	81, // 49: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	83, // 50: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	85, // 51: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	79, // 52: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	85, // 53: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	65, // 54: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	65, // 55: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	81, // 56: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -6598,6 +6966,7 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_StartPermit)(nil),
 		(*Query_OfferCode)(nil),
 		(*Query_Reborrow)(nil),
+		(*Query_LocateActor)(nil),
 		(*Query_Adopt)(nil),
 		(*Query_Leave)(nil),
 		(*Query_CopyBlock)(nil),
@@ -6607,8 +6976,8 @@ func file_mobula_v1_session_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   67,
+			NumEnums:      11,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

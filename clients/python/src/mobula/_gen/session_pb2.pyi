@@ -66,6 +66,13 @@ class Draining(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DRAINING_LAST: _ClassVar[Draining]
     DRAINING_QUIET: _ClassVar[Draining]
 
+class CallReturn(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    CALL_RETURN_UNSPECIFIED: _ClassVar[CallReturn]
+    CALL_RETURN_REFUSED: _ClassVar[CallReturn]
+    CALL_RETURN_INTERRUPTED: _ClassVar[CallReturn]
+    CALL_RETURN_RETRYABLE: _ClassVar[CallReturn]
+
 class PlacementGroupStrategy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     PLACEMENT_GROUP_STRATEGY_UNSPECIFIED: _ClassVar[PlacementGroupStrategy]
@@ -121,6 +128,10 @@ DRAINING_UNSPECIFIED: Draining
 DRAINING_BEGUN: Draining
 DRAINING_LAST: Draining
 DRAINING_QUIET: Draining
+CALL_RETURN_UNSPECIFIED: CallReturn
+CALL_RETURN_REFUSED: CallReturn
+CALL_RETURN_INTERRUPTED: CallReturn
+CALL_RETURN_RETRYABLE: CallReturn
 PLACEMENT_GROUP_STRATEGY_UNSPECIFIED: PlacementGroupStrategy
 PLACEMENT_GROUP_STRATEGY_PACK: PlacementGroupStrategy
 PLACEMENT_GROUP_STRATEGY_SPREAD: PlacementGroupStrategy
@@ -138,7 +149,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "epoch", "closed_link_ids", "uses_permits", "reports_starts", "time_options", "priority", "reconnects", "may_move", "previous", "no_descriptors")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "epoch", "closed_link_ids", "uses_permits", "reports_starts", "time_options", "priority", "reconnects", "may_move", "previous", "no_descriptors", "for_calls")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -185,6 +196,7 @@ class Hello(_message.Message):
     MAY_MOVE_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_FIELD_NUMBER: _ClassVar[int]
     NO_DESCRIPTORS_FIELD_NUMBER: _ClassVar[int]
+    FOR_CALLS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
     role: Role
@@ -224,7 +236,8 @@ class Hello(_message.Message):
     may_move: bool
     previous: bytes
     no_descriptors: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ...) -> None: ...
+    for_calls: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ..., for_calls: bool = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -323,7 +336,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage", "call_attempt", "caller_retries")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -342,6 +355,8 @@ class Submit(_message.Message):
     CALLER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     BAGGAGE_FIELD_NUMBER: _ClassVar[int]
+    CALL_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    CALLER_RETRIES_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     task_id: bytes
     template: int
@@ -360,7 +375,9 @@ class Submit(_message.Message):
     caller: int
     name: str
     baggage: str
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ...) -> None: ...
+    call_attempt: int
+    caller_retries: bool
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., call_attempt: _Optional[int] = ..., caller_retries: bool = ...) -> None: ...
 
 class Put(_message.Message):
     __slots__ = ("object_id", "value", "call_site")
@@ -501,20 +518,22 @@ class Location(_message.Message):
     def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("sequence", "index", "object_id", "value", "size", "overflowing")
+    __slots__ = ("sequence", "index", "object_id", "value", "size", "overflowing", "returned")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     OVERFLOWING_FIELD_NUMBER: _ClassVar[int]
+    RETURNED_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     index: int
     object_id: bytes
     value: bytes
     size: int
     overflowing: bool
-    def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
+    returned: CallReturn
+    def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: bool = ..., returned: _Optional[_Union[CallReturn, str]] = ...) -> None: ...
 
 class Notice(_message.Message):
     __slots__ = ("kind", "pid", "source", "lines", "drain", "alias")
@@ -553,7 +572,7 @@ class Notice(_message.Message):
     def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "adopt", "leave", "copy_block", "block_data")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "locate_actor", "adopt", "leave", "copy_block", "block_data")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -568,6 +587,7 @@ class Query(_message.Message):
     START_PERMIT_FIELD_NUMBER: _ClassVar[int]
     OFFER_CODE_FIELD_NUMBER: _ClassVar[int]
     REBORROW_FIELD_NUMBER: _ClassVar[int]
+    LOCATE_ACTOR_FIELD_NUMBER: _ClassVar[int]
     ADOPT_FIELD_NUMBER: _ClassVar[int]
     LEAVE_FIELD_NUMBER: _ClassVar[int]
     COPY_BLOCK_FIELD_NUMBER: _ClassVar[int]
@@ -586,11 +606,12 @@ class Query(_message.Message):
     start_permit: StartPermit
     offer_code: OfferCode
     reborrow: Reborrow
+    locate_actor: bytes
     adopt: bytes
     leave: bool
     copy_block: _value_pb2.Block
     block_data: bytes
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
 
 class Reborrow(_message.Message):
     __slots__ = ("object_ids", "path")
@@ -599,6 +620,44 @@ class Reborrow(_message.Message):
     object_ids: bytes
     path: bytes
     def __init__(self, object_ids: _Optional[bytes] = ..., path: _Optional[bytes] = ...) -> None: ...
+
+class ActorLocation(_message.Message):
+    __slots__ = ("state", "actor_id", "incarnation", "call_retries", "name", "next")
+    class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        STATE_UNSPECIFIED: _ClassVar[ActorLocation.State]
+        STATE_RUNNING: _ClassVar[ActorLocation.State]
+        STATE_STARTING: _ClassVar[ActorLocation.State]
+        STATE_PENDING: _ClassVar[ActorLocation.State]
+        STATE_STOPPED: _ClassVar[ActorLocation.State]
+        STATE_DEAD: _ClassVar[ActorLocation.State]
+    STATE_UNSPECIFIED: ActorLocation.State
+    STATE_RUNNING: ActorLocation.State
+    STATE_STARTING: ActorLocation.State
+    STATE_PENDING: ActorLocation.State
+    STATE_STOPPED: ActorLocation.State
+    STATE_DEAD: ActorLocation.State
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    CALL_RETRIES_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    state: ActorLocation.State
+    actor_id: bytes
+    incarnation: int
+    call_retries: int
+    name: str
+    next: _containers.RepeatedCompositeFieldContainer[PeerAddress]
+    def __init__(self, state: _Optional[_Union[ActorLocation.State, str]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., call_retries: _Optional[int] = ..., name: _Optional[str] = ..., next: _Optional[_Iterable[_Union[PeerAddress, _Mapping]]] = ...) -> None: ...
+
+class PeerAddress(_message.Message):
+    __slots__ = ("node_id", "address")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    node_id: bytes
+    address: str
+    def __init__(self, node_id: _Optional[bytes] = ..., address: _Optional[str] = ...) -> None: ...
 
 class ServedModule(_message.Message):
     __slots__ = ("schema", "contract", "file")
@@ -784,7 +843,7 @@ class ExplainTask(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ...) -> None: ...
 
 class Reply(_message.Message):
-    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids", "block_data")
+    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids", "block_data", "location")
     class TotalEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -820,6 +879,7 @@ class Reply(_message.Message):
     NODE_LABELS_FIELD_NUMBER: _ClassVar[int]
     OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
     BLOCK_DATA_FIELD_NUMBER: _ClassVar[int]
+    LOCATION_FIELD_NUMBER: _ClassVar[int]
     id: int
     error: _value_pb2.ErrorValue
     actor: ActorFound
@@ -834,7 +894,8 @@ class Reply(_message.Message):
     node_labels: _containers.ScalarMap[str, str]
     object_ids: bytes
     block_data: bytes
-    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+    location: ActorLocation
+    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ..., block_data: _Optional[bytes] = ..., location: _Optional[_Union[ActorLocation, _Mapping]] = ...) -> None: ...
 
 class ActorFound(_message.Message):
     __slots__ = ("actor_id", "template")

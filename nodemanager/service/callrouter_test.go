@@ -5,7 +5,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
-	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -97,15 +96,16 @@ func TestCallsOfADetachedActorOutliveThePeerThatHasThem(t *testing.T) {
 // prepare is called first.
 func (w *world) declineOnly(actor call, prepare func(*Node, *task), items ...string) {
 	w.locked(func(n *Node) {
-		t := taskBehind(n.actors.get(actor.id).InFlight()[0])
+		t := taskBehind(n.router.byHandle[n.actors.get(actor.id).handle][0].InFlight()[0])
 		s := t.forwardedTo().session
 		s.link.forwarded[t.Run].left++ // The peer still has the call, and its own answer must not close the link.
 		prepare(n, t)
 		var results []*mobulav1.Result
+		refusal := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED}
 		for i, item := range items {
 			results = append(results, &mobulav1.Result{Sequence: t.Run, Index: uint32(i + 1), Value: value(item)})
 		}
-		for _, m := range append(results, &mobulav1.Result{Sequence: t.Run, Value: errorvalue.Encode(callDecline())}) {
+		for _, m := range append(results, &mobulav1.Result{Sequence: t.Run, Value: errorvalue.Encode(refusal), Returned: mobulav1.CallReturn_CALL_RETURN_REFUSED}) {
 			if err := n.spillback.onResult(s, m); err != nil {
 				w.t.Error(err)
 			}
@@ -134,7 +134,7 @@ func TestADeclineDoesNotOvertakeTheItemsOfItsStream(t *testing.T) {
 	third := c.worker("third")
 	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })), on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
-	c.nodes["origin"].declineOnly(c.actor, func(*Node, *task) {}, "item")
+	c.nodes["third"].declineOnly(c.actor, func(*Node, *task) {}, "item")
 	if got := third.result(stream, 1); got != "item" {
 		t.Errorf("the stream gives %q", got)
 	}
@@ -152,63 +152,4 @@ func TestTheSecondPeerOfARouteGetsALaterResultOfACallThatComesBack(t *testing.T)
 	host.done(host.executes(called), "first", "second")
 	middle.silenceOrResult()
 	middle.expectValue(called.object(1), "second")
-}
-
-// takeOver restarts an actor as if the control plane had granted it to this node. The actor runs on the node that is named by host.
-func (w *world) takeOver(actor call, host string) {
-	o := &ownerlessActor{submit: mustEncode(&mobulav1.Submit{TaskId: actor.id[:], Args: value("args")})}
-	f := functions[anActor-1]
-	o.template = mobulav1.Template{
-		Kind: anActor, Name: f.GetName(), Fingerprint: f.GetFingerprint(), Language: mobulav1.Language_LANGUAGE_GO, Class: "A", NumReturns: 1,
-		Options: &mobulav1.Options{Lifetime: mobulav1.Lifetime_LIFETIME_DETACHED},
-	}
-	only(host)(&o.template)
-	w.locked(func(n *Node) {
-		j, err := n.jobs.createRemote(hello(), nil)
-		if err != nil {
-			w.t.Error(err)
-			return
-		}
-		j.id[0]++
-		n.durable.restartOwnerless(o, j, actor.id, 2, routeLost())
-	})
-}
-
-func TestANewHostDoesNotRunACallBeforeThoseThatItHasReturnedToTheNewOwner(t *testing.T) {
-	t.Parallel()
-	c := openRelayedHandle(t)
-	relay, third := c.nodes["origin"], c.worker("third")
-	var toOwner *link
-	var search *ownerTransfer
-	relay.locked(func(n *Node) { // The relay has lost the first owner.
-		handle := n.dir.Lookup(c.actor.object(0))
-		b, _ := handle.Producer.(*borrowedObject)
-		b.state.Apply(ownertransfer.DetachedOwnerLost)
-		search = n.ownerTransfers.activate(n.remote.upstreamOf(handle), routeLost(), handle)
-		n.ownerTransfers.suspend(handle, b)
-		holders, _ := handle.Holders()
-		toOwner = n.loop.session(holders[0]).link
-	})
-	argument := third.submit(third.template(aFunction, only("third")))
-	running := third.executes(argument)
-	first := third.submit(third.template(aMethod), on(c.actor))
-	second := third.submit(third.template(aMethod), on(c.actor), refs(argument.object(0)))
-	third.silence()
-	relay.awaitCalls(c.actor, 1)
-	relay.locked(func(n *Node) { // The relay forwards the first call before it can get the constructor.
-		c.nodes["third"].takeOver(c.actor, "origin")
-		n.resolver.onFoundAt(toOwner, n.dir.Lookup(c.actor.object(0)), nil, new(mobulav1.ActorFound))
-		n.ownerTransfers.failUnowned(search)
-	})
-	c.nodes["third"].awaitCalls(c.actor, 1)
-	host := relay.worker()
-	e := host.executes(c.actor)
-	third.done(running, "argument")
-	third.result(argument, 0)
-	third.silence()
-	host.done(e, "made")
-	one, two := host.executes(first), host.executes(second)
-	host.done(one, "one")
-	host.done(two, "two")
-	third.results(first, second)
 }
