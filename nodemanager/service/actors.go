@@ -206,8 +206,11 @@ func (ab *actorTable) callee(s *session, aid id.Actor, class string) (*actor, *m
 			return nil, notCreated(aid, handle)
 		}
 		return nil, unknownActor(aid)
-	case a == nil && handle == nil && ab.cfg.Network == nil:
+	case ab.cfg.Network != nil || a == nil && handle != nil || a != nil && a.Remote(): // A durable actor may await its restart.
+	case a == nil || !a.handle.Live():
 		return nil, unknownActor(aid)
+	default:
+		return a, nil
 	}
 	return ab.router.callee(s.job, aid, handle, class), nil
 }

@@ -67,7 +67,7 @@ func (cr *callRouter) callee(j *job, aid id.Actor, handle *ownership.Object, cla
 		}
 	}
 	if r == nil {
-		r = cr.add(j, aid, handle, class)
+		r = cr.peering.addRoute(cr, j, aid, handle, class)
 	}
 	return r.actor
 }
@@ -138,19 +138,23 @@ func (cr *callRouter) search(r *route) {
 	if r.searching || !r.needsLink() {
 		return
 	}
-	r.searching = cr.loop.goBackground(func() {
-		s := cr.locator.newSearch(r.job, r.id)
-		for searching := true; searching; {
-			found := s.next()
-			cr.loop.locked(func() {
-				if r.needsLink() && !cr.loop.closing() {
-					cr.apply(r, found)
-				}
-				searching = r.needsLink() && !cr.loop.closing()
-				r.searching = searching
-			})
-		}
-	})
+	r.searching = cr.loop.goBackground(func() { cr.peering.searchRoute(cr, r) })
+}
+
+// runSearch searches until a route needs no link. It runs without the lock.
+func (cr *callRouter) runSearch(r *route) {
+	var s *actorSearch
+	cr.loop.locked(func() { s = cr.locator.newSearch(r.job, r.id) })
+	for searching := true; searching; {
+		found := s.next()
+		cr.loop.locked(func() {
+			if r.needsLink() && !cr.loop.closing() {
+				cr.apply(r, found)
+			}
+			searching = r.needsLink() && !cr.loop.closing()
+			r.searching = searching
+		})
+	}
 }
 
 // needsLink reports whether calls or a kill wait for the actor to be found.

@@ -65,6 +65,11 @@ func (da *durableActors) persist(a *actor) {
 	if !da.actors.isDurable(a) || a.persisted || a.spec.raw == nil || da.loop.closing() {
 		return
 	}
+	da.peering.persistActor(da, a)
+}
+
+// persistNow is persist for an actor that needs it.
+func (da *durableActors) persistNow(a *actor) {
 	a.persisted, da.used = true, true
 	j, hello := a.job, da.peers.describeJob(a.job)
 	if a.creation.forwardedHere() {
@@ -139,6 +144,11 @@ func (da *durableActors) storeCode(a *actor) {
 	if !a.spec.awaitsCode || a.creation.Done() {
 		return
 	}
+	da.peering.storeCode(da, a)
+}
+
+// storeCodeNow is storeCode for an actor that needs it.
+func (da *durableActors) storeCodeNow(a *actor) {
 	o, v := a.tmpl.code, a.tmpl.code.Value()
 	a.spec.awaitsCode, da.used = false, true
 	if !isStored(o) { // The code was lost while the actor waited for its name. The constructor reports that.

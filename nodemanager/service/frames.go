@@ -153,7 +153,7 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		if s.link == nil {
 			return n.adopter.onAdopt(s, q)
 		}
-		n.mover.onAdopt(s, k.Adopt, r)
+		n.peering.lendToMoved(n.mover, s, k.Adopt, r)
 	case *mobulav1.Query_LocateActor:
 		if s.link == nil {
 			return &wire.ProtocolError{Reason: "query that only a node sends"}
@@ -196,7 +196,11 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		n.shipper.onQuery(s, q, r)
 		return nil
 	case *mobulav1.Query_Reborrow:
-		n.queries.answerLater(s, q, r, func(context.Context) error { n.reborrower.answer(s, k.Reborrow, r); return nil })
+		if s.link == nil {
+			r.Error = badRequest("only a node sends the query Reborrow")
+			break
+		}
+		n.queries.answerLater(s, q, r, func(context.Context) error { n.peering.answerReborrow(n.reborrower, s, k.Reborrow, r); return nil })
 		return nil
 	case *mobulav1.Query_ServedModule:
 		n.queries.answerLater(s, q, r, func(context.Context) error { r.Error = n.jobs.putSchema(s.job, k.ServedModule); return nil })

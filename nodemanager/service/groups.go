@@ -84,7 +84,7 @@ type placementGroup struct {
 
 // onQuery handles a query about groups. If later is true, the reply is sent later, and the caller must not send r.
 func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (later bool) {
-	if pg.queryOtherNodes(s, q, r) {
+	if pg.cfg.Network != nil && pg.peering.queryGroups(pg, s, q, r) {
 		return true
 	}
 	switch k := q.GetKind().(type) {

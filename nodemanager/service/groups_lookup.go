@@ -54,8 +54,6 @@ func (pg *placementGroups) queryOtherNodes(s *session, q *mobulav1.Query, r *mob
 	group := slices.Concat(list.GetPlacementGroupId(), q.GetRemovePlacementGroup().GetPlacementGroupId())
 	owner, known := s.job.groups[string(group)]
 	switch {
-	case pg.cfg.Network == nil:
-		return false
 	case s.link != nil && len(create.GetPlacementGroupId()) == 16 && len(create.GetBundles()) == 0:
 		s.job.setGroupOwner(create.GetPlacementGroupId(), s.link.node)
 	case s.link == nil && pg.isDetachedElsewhere(group):

@@ -61,7 +61,7 @@ func (pg *placementGroups) apply(p *placementGroup, effects []bundleplan.Effect)
 			time.AfterFunc(pause, func() { pg.loop.locked(func() { pg.plan(p, e.Ticket) }) })
 		case bundleplan.Reserve:
 			if p.multiNode.Ticket(e.Node) == e.Ticket { // An earlier effect may have failed the attempt.
-				pg.reserveAt(p, e)
+				pg.peering.reserveAt(pg, p, e)
 			}
 		case bundleplan.Release:
 			if e.Node == pg.id {

@@ -14,6 +14,10 @@ import (
 
 // search separates a borrowed object from a link, and looks for an actor with that handle on behalf of job j. If there is no such actor, the object is lost.
 func (ow *ownerTransfers) search(o *ownership.Object, j *job, lost *link, cause *mobulav1.ErrorValue) {
+	ow.peering.searchHandle(ow, o, j, lost, cause)
+}
+
+func (ow *ownerTransfers) startSearch(o *ownership.Object, j *job, lost *link, cause *mobulav1.ErrorValue) {
 	b, ok := o.Producer.(*borrowedObject)
 	if !ok {
 		return

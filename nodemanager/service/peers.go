@@ -63,11 +63,11 @@ var errNoWelcome = errors.New("the node has not answered")
 func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
 	l := newLink(node, j)
 	l.prepareDial(address, hint)
-	return pl.open(l)
+	return pl.peering.openLink(pl, l)
 }
 
-// open starts to open a prepared link, and returns it at once.
-func (pl *peerLinks) open(l *link) *link {
+// startDial starts to open a prepared link, and returns it at once.
+func (pl *peerLinks) startDial(l *link) *link {
 	j, node := l.job, l.node
 	j.addLink(l)
 	hello := pl.describeJob(j)

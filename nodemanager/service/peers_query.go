@@ -94,7 +94,7 @@ func (pl *peerLinks) linkForCalls(ctx context.Context, j *job, node id.Node, add
 			l = newLink(node, j)
 			l.prepareDial(*address, 0)
 			l.forCalls = true
-			pl.open(l)
+			pl.peering.openLink(pl, l)
 		}
 	})
 	if l != nil || address != nil {

@@ -86,6 +86,11 @@ func (rb *reborrower) onNamed(l *link, o *ownership.Object) {
 	if !ok || b.state.Stopped() || l.job.Ended() || rb.loop.closing() {
 		return
 	}
+	rb.peering.askNamer(rb, l, o, b)
+}
+
+// askNamer asks the peer that has named a borrowed object, if this node has lost the object.
+func (rb *reborrower) askNamer(l *link, o *ownership.Object, b *borrowedObject) {
 	switch {
 	case b.state.AwaitsOwner():
 		if b.reborrows == 0 { // This node may become the owner itself.

@@ -25,8 +25,8 @@ type lending struct {
 // answer answers a peer's Reborrow query. If an object awaits a new owner, the answer waits. If it is borrowed, this node asks its upstream.
 func (rb *reborrower) answer(s *session, q *mobulav1.Reborrow, r *mobulav1.Reply) {
 	ids, err := id.Objects(q.GetObjectIds())
-	if s.link == nil || err != nil || len(q.GetObjectIds()) > reborrowMax*id.ObjectSize || len(q.GetPath()) > reborrowPathMax*len(id.Node{}) {
-		r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the query Reborrow is malformed, or does not come from a node"}
+	if err != nil || len(q.GetObjectIds()) > reborrowMax*id.ObjectSize || len(q.GetPath()) > reborrowPathMax*len(id.Node{}) {
+		r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the query Reborrow is malformed"}
 		return
 	}
 	x := &lending{session: s, path: slices.Concat(q.GetPath(), s.link.node[:])}

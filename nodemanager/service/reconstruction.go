@@ -43,10 +43,10 @@ func (rs *reconstructor) taskFinished(t *task) {
 		rs.failAwaitedItems(state)
 	}
 	if again || rs.remote.count() > 0 || t.original() != t {
-		rs.decideRetention(t)
+		rs.peering.decideRetention(rs, t)
 	}
 	if again {
-		rs.repeatForAwaitedItems(t.original())
+		rs.peering.repeatStream(rs, t.original())
 	}
 }
 

@@ -424,6 +424,10 @@ func (ro *remoteObjects) onCollect(s *session, m *mobulav1.Collect) error {
 // sendResult sends an outcome to a peer. sequence identifies the task that the peer has forwarded, or is 0 for an object that the peer
 // borrows. The bytes of a stored value are not sent.
 func (ro *remoteObjects) sendResult(s *session, o *ownership.Object, sequence uint64) {
+	ro.peering.sendResult(ro, s, o, sequence)
+}
+
+func (ro *remoteObjects) sendResultNow(s *session, o *ownership.Object, sequence uint64) {
 	v := o.Value()
 	r := &ro.scratchResult
 	*r = mobulav1.Result{Sequence: sequence, Value: ro.encodeFor(s.link, o)}

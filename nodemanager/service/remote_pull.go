@@ -29,7 +29,7 @@ func (ro *remoteObjects) pull(o *ownership.Object, then func()) bool {
 	if ro.cacheHit(o) {
 		return false
 	}
-	ro.locations.pull(o, then)
+	ro.peering.pull(ro.locations, o, then)
 	return true
 }
 

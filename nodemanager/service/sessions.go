@@ -134,7 +134,7 @@ func (ss *sessionServer) hello(s *session) error {
 	case s.worker != nil:
 		err = ss.openWorker(s, h)
 	case s.link != nil:
-		err = ss.openRemoteJob(s, h, executable)
+		err = ss.peering.openRemoteJob(ss, s, h, executable)
 	default:
 		err = ss.openDriver(s, h, executable)
 	}

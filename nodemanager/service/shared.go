@@ -38,6 +38,7 @@ type shared struct {
 	started time.Time
 	ctx     context.Context // cancelled when the node closes, which stops background work
 
+	peering      peeringMethods
 	lease        nodeLease
 	dialFailures chan id.Node // the peers to which a connection has failed, for reachabilityProber
 

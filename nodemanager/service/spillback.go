@@ -322,8 +322,8 @@ func declines(e *mobulav1.ErrorValue) bool {
 
 // forwardNext forwards the queued tasks of a template after the set of nodes that may run them has changed.
 func (sb *spillback) forwardNext(t *template) {
-	if c := t.class; c != nil && c.Queued() > 0 {
-		sb.forwardExcess(c)
+	if c := t.class; c != nil && c.Queued() > 0 && sb.cfg.Network != nil {
+		sb.peering.forwardExcess(sb, c)
 	}
 }
 

@@ -28,7 +28,7 @@ func (sb *spillback) forwardByLocality(t *task) bool {
 	}
 	sb.lifecycle.ForwardedDirectly(&t.Task, &l.Executor, sb.loop.now())
 	l.useCapacity(t.tmpl)
-	sb.forward(l, t)
+	sb.peering.forward(sb, l, t)
 	return true
 }
 

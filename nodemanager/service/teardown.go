@@ -142,7 +142,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 func (n *Node) objectFreed(o *ownership.Object) {
 	j := jobOf(o)
 	if j != nil && j.lineage.records.Len() > 0 {
-		n.lineageRecords.objectFreed(j, o.ID)
+		n.peering.dropRecords(n.lineageRecords, j, o.ID)
 	}
 	if v := o.Value(); v != nil {
 		n.objects.chargeItem(o, v, false)

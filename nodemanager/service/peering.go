@@ -1,0 +1,60 @@
+package service
+
+import (
+	"os"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+)
+
+// peeringMethods are the methods that run only on a node that has peers or is persistent. They are nil on an embedded node, so the linker
+// leaves them, and all that only they need, out of users' programs.
+type peeringMethods struct {
+	openRemoteJob   func(*sessionServer, *session, *mobulav1.Hello, *os.File) error
+	openLink        func(*peerLinks, *link) *link
+	pull            func(*locationTracker, *ownership.Object, func())
+	forward         func(*spillback, *link, *task)
+	forwardExcess   func(*spillback, *scheduler.Class)
+	decideRetention func(*reconstructor, *task)
+	answerReborrow  func(*reborrower, *session, *mobulav1.Reborrow, *mobulav1.Reply)
+	askNamer        func(*reborrower, *link, *ownership.Object, *borrowedObject)
+	persistActor    func(*durableActors, *actor)
+	sendResult      func(*remoteObjects, *session, *ownership.Object, uint64)
+	repeatStream    func(*reconstructor, *task)
+	dropRecords     func(*lineageRecords, *job, id.Object)
+	addRoute        func(*callRouter, *job, id.Actor, *ownership.Object, string) *route
+	lendToMoved     func(*driverMover, *session, []byte, *mobulav1.Reply)
+	storeCode       func(*durableActors, *actor)
+	searchRoute     func(*callRouter, *route)
+	searchHandle    func(*ownerTransfers, *ownership.Object, *job, *link, *mobulav1.ErrorValue)
+	reserveAt       func(*placementGroups, *placementGroup, bundleplan.Effect)
+	queryGroups     func(*placementGroups, *session, *mobulav1.Query, *mobulav1.Reply) bool
+}
+
+// enablePeering gives the node those methods.
+func (sh *shared) enablePeering() {
+	sh.peering = peeringMethods{
+		openRemoteJob:   (*sessionServer).openRemoteJob,
+		openLink:        (*peerLinks).startDial,
+		pull:            (*locationTracker).pull,
+		forward:         (*spillback).forward,
+		forwardExcess:   (*spillback).forwardExcess,
+		decideRetention: (*reconstructor).decideRetention,
+		answerReborrow:  (*reborrower).answer,
+		askNamer:        (*reborrower).askNamer,
+		persistActor:    (*durableActors).persistNow,
+		sendResult:      (*remoteObjects).sendResultNow,
+		repeatStream:    (*reconstructor).repeatForAwaitedItems,
+		dropRecords:     (*lineageRecords).objectFreed,
+		addRoute:        (*callRouter).add,
+		lendToMoved:     (*driverMover).onAdopt,
+		storeCode:       (*durableActors).storeCodeNow,
+		searchRoute:     (*callRouter).runSearch,
+		searchHandle:    (*ownerTransfers).startSearch,
+		reserveAt:       (*placementGroups).reserveAt,
+		queryGroups:     (*placementGroups).queryOtherNodes,
+	}
+}
