@@ -47,7 +47,7 @@ func (c *calls) InFlight() []*Task { return c.inFlight }
 // Calls yields all unfinished calls.
 func (c *calls) Calls() iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
-		for _, q := range append(c.allQueues(), &queue{tasks: c.inFlight}, &queue{tasks: c.paused}) {
+		for _, q := range append([]*queue{{tasks: c.inFlight}, {tasks: c.paused}}, c.allQueues()...) {
 			for _, t := range q.tasks[q.head:] {
 				if t != nil && t.phase != done && !yield(t) {
 					return

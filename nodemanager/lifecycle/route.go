@@ -50,20 +50,9 @@ func (a *Actor) inherit(callRetries int32) {
 		return
 	}
 	a.class.CallRetries = callRetries
-	for t := range a.unfinished {
+	for t := range a.Calls() {
 		if t.Spec.InheritRetries && t.Stopped() == nil {
 			t.retries = callRetries
-		}
-	}
-}
-
-// unfinished yields all calls of an actor, and those of each caller in order.
-func (c *calls) unfinished(yield func(*Task) bool) {
-	for _, q := range append([]*queue{{tasks: c.inFlight}, {tasks: c.paused}}, c.allQueues()...) {
-		for _, t := range q.tasks[q.head:] {
-			if t != nil && t.phase != done && !yield(t) {
-				return
-			}
 		}
 	}
 }
@@ -171,7 +160,7 @@ func (r Routing) MoveCalls(a *Actor, to func(*Task) *Actor, callerOf func(*Task)
 	r.m.now = now
 	var targets []*Actor
 	next := make(map[*Task]*Actor)
-	for t := range a.unfinished {
+	for t := range a.Calls() {
 		b := to(t)
 		if next[t] = b; !slices.Contains(targets, b) {
 			targets = append(targets, b)
@@ -183,7 +172,7 @@ func (r Routing) MoveCalls(a *Actor, to func(*Task) *Actor, callerOf func(*Task)
 		}
 	}
 	r.requeueReturned(a, interrupted)
-	for t := range a.unfinished {
+	for t := range a.Calls() {
 		b := next[t]
 		switch t.actor = b; {
 		case t.PausedUntil() != 0:
@@ -210,7 +199,7 @@ func (r Routing) Unreached(a *Actor, e *mobulav1.ErrorValue, now int64) {
 		charged[t] = t.Extra.interruption != nil
 	}
 	r.requeueReturned(a, func(*mobulav1.ErrorValue) *mobulav1.ErrorValue { return e })
-	for t := range a.unfinished {
+	for t := range a.Calls() {
 		if t.retries > 0 && !charged[t] {
 			t.retries--
 		} else if t.retries == 0 && !charged[t] && t.PausedUntil() == 0 {
@@ -265,7 +254,7 @@ func (t *Task) CallerRetries() bool { return t.retries != 0 }
 func (r Routing) RefuseQueued(a *Actor, chosen func(*Task) bool, now int64) {
 	r.m.now = now
 	refused := false
-	for t := range a.unfinished {
+	for t := range a.Calls() {
 		if t.executor == nil && chosen(t) {
 			r.refuse(t)
 			refused = true

@@ -87,6 +87,18 @@ func (cr *callRouter) find(j *job, aid id.Actor) *route {
 	return nil
 }
 
+// routesOf returns the routes whose calls hold a handle.
+func (cr *callRouter) routesOf(handle *ownership.Object) []*route { return cr.byHandle[handle] }
+
+// records yields the records of all routes, in no particular order.
+func (cr *callRouter) records(yield func(*actor) bool) {
+	for _, r := range cr.byActor {
+		if !yield(r.actor) {
+			return
+		}
+	}
+}
+
 // routeOf returns the route whose record is a, or nil.
 func (cr *callRouter) routeOf(a *actor) *route {
 	for _, r := range cr.byHandle[a.handle] {
@@ -129,7 +141,7 @@ func (cr *callRouter) remove(r *route) {
 // handleFreed removes the routes of a handle that has been freed. It is called for every object.
 func (cr *callRouter) handleFreed(o *ownership.Object) {
 	for _, r := range cr.byHandle[o] {
-		cr.remove(r)
+		cr.peering.removeRoute(cr, r)
 	}
 }
 
@@ -328,5 +340,8 @@ func (cr *callRouter) record(j *job, aid id.Actor) *actor {
 	}
 	return nil
 }
+
+// inUse reports whether there is any route.
+func (cr *callRouter) inUse() bool { return len(cr.byActor) > 0 }
 
 func (cr *callRouter) leftovers() int { return len(cr.byHandle) + len(cr.byActor) }

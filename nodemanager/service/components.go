@@ -298,6 +298,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		records:   make(map[[16]byte]*mobulav1.DetachedGroup),
 	}
 	n.orphans = &orphanage{
+		router:    n.router,
 		shared:    n.shared,
 		loop:      n.loop,
 		jobs:      n.jobs,

@@ -68,7 +68,9 @@ func (j *job) newOwnerLink() *link { return cmp.Or(j.lineage.direct, j.driverLin
 
 // taskFinished creates the records of a task's large results while the task still has its spec. It revokes the records of results that
 // are errors, because a task that has failed or was cancelled must not run again.
-func (lr *lineageRecords) taskFinished(t *task) {
+func (lr *lineageRecords) taskFinished(t *task) { lr.peering.recordTask(lr, t) }
+
+func (lr *lineageRecords) recordTask(t *task) {
 	for o := range t.results {
 		switch v := o.Value(); {
 		case v == nil || !o.Live():

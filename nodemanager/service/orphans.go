@@ -38,6 +38,7 @@ type orphanage struct {
 	tasks  *taskTable
 	actors *actorTable
 	remote *remoteObjects
+	router *callRouter
 
 	orphans   []*task       // the marked function tasks and the constructors of the marked actors, the oldest first
 	skipped   int           // how many of the newest orphans the next sweep leaves out
@@ -134,7 +135,7 @@ func (op *orphanage) graph(seeds []*ownership.Object) *orphan.Graph {
 	for _, t := range op.batch() {
 		seeds = append(slices.Clip(seeds), t.object())
 	}
-	return orphan.NewGraph(op.dir, orphanView{op.loop, op.actors, op.remote}, seeds, reclaimHoldsMax)
+	return orphan.NewGraph(op.dir, orphanView{op.loop, op.actors, op.remote, op.router}, seeds, reclaimHoldsMax)
 }
 
 // candidates returns the orphans that are not reachable on this node, and that no retry may join.

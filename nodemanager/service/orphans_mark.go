@@ -123,5 +123,10 @@ func (op *orphanage) withoutParent(w *worker) []*task {
 			}
 		}
 	}
+	for a := range op.router.records {
+		for call := range a.Calls() {
+			work = append(work, taskBehind(call))
+		}
+	}
 	return slices.DeleteFunc(work, func(t *task) bool { return t.parent != 0 || !t.submittedByActorOf(w) })
 }

@@ -17,6 +17,7 @@ type orphanView struct {
 	loop   *eventLoop
 	actors *actorTable
 	remote *remoteObjects
+	router *callRouter
 }
 
 // PeerOf implements orphan.Node.
@@ -65,6 +66,11 @@ func (ov orphanView) Describe(o *ownership.Object) (d orphan.Description) {
 	}
 	if a != nil && !d.Needed {
 		describeCalls(&d, a)
+	}
+	for _, r := range ov.router.routesOf(o) {
+		if !d.Needed {
+			describeCalls(&d, r.actor)
+		}
 	}
 	return d
 }

@@ -1,10 +1,12 @@
 package service
 
 import (
+	"context"
 	"os"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -27,6 +29,12 @@ type peeringMethods struct {
 	dropRecords     func(*lineageRecords, *job, id.Object)
 	addRoute        func(*callRouter, *job, id.Actor, *ownership.Object, string) *route
 	lendToMoved     func(*driverMover, *session, []byte, *mobulav1.Reply)
+	recordTask      func(*lineageRecords, *task)
+	handOver        func(*ownerTransfers, *job)
+	removeRoute     func(*callRouter, *route)
+	endRoutes       func(*callRouter, *job)
+	fetchProgram    func(*artifact.Cache, context.Context, id.Node, *mobulav1.Hello) (*os.File, error)
+	askForActor     func(*actorResolver, context.Context, *session, id.Node, *mobulav1.GetActor, *mobulav1.Reply) error
 	storeCode       func(*durableActors, *actor)
 	searchRoute     func(*callRouter, *route)
 	searchHandle    func(*ownerTransfers, *ownership.Object, *job, *link, *mobulav1.ErrorValue)
@@ -51,6 +59,12 @@ func (sh *shared) enablePeering() {
 		dropRecords:     (*lineageRecords).objectFreed,
 		addRoute:        (*callRouter).add,
 		lendToMoved:     (*driverMover).onAdopt,
+		recordTask:      (*lineageRecords).recordTask,
+		handOver:        (*ownerTransfers).handOver,
+		removeRoute:     (*callRouter).remove,
+		endRoutes:       (*callRouter).endJob,
+		fetchProgram:    (*artifact.Cache).FetchProgram,
+		askForActor:     (*actorResolver).askNodeForActor,
 		storeCode:       (*durableActors).storeCodeNow,
 		searchRoute:     (*callRouter).runSearch,
 		searchHandle:    (*ownerTransfers).startSearch,

@@ -183,10 +183,10 @@ func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav
 		if malformed != nil || node == ar.id && ref.GetEpoch() != ar.cfg.Epoch {
 			continue
 		}
-		if node == ar.id || asked && (!a.GetDetached() || string(node[:]) == string(a.GetHome().GetNodeId())) {
+		if node == ar.id || ar.cfg.Network == nil || asked && (!a.GetDetached() || string(node[:]) == string(a.GetHome().GetNodeId())) {
 			break
 		}
-		failed := ar.askNodeForActor(ctx, s, node, q, r)
+		failed := ar.peering.askForActor(ar, ctx, s, node, q, r)
 		if failed == nil {
 			return true, nil
 		}

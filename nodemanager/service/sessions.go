@@ -116,7 +116,7 @@ func (ss *sessionServer) hello(s *session) error {
 		return err
 	}
 	if h.GetSendsExecutable() && s.link != nil {
-		if executable, err = ss.artifacts.FetchProgram(ss.ctx, s.link.node, h); err != nil {
+		if executable, err = ss.peering.fetchProgram(ss.artifacts, ss.ctx, s.link.node, h); err != nil {
 			if errors.Is(err, artifact.ErrNotStored) {
 				return refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the program %s is missing: %v", h.GetProgram(), err)
 			}

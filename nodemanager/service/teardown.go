@@ -30,9 +30,13 @@ func (n *Node) stopUndetached(j *job) {
 
 // endJob stops and frees everything that a job has on this node.
 func (n *Node) endJob(j *job) {
-	n.ownerTransfers.handOver(j)
+	if len(j.links) > 0 {
+		n.peering.handOver(n.ownerTransfers, j)
+	}
 	n.lifecycle.JobEnding(&j.Job, n.actors.ofJob(j), n.loop.now())
-	n.router.endJob(j)
+	if n.router.inUse() {
+		n.peering.endRoutes(n.router, j)
+	}
 	n.remoteActors.sendDeathNotices() // An owner that read the Goodbye first would restart the actor whose death has ended the job.
 	n.spillback.endJob(j)
 	n.groups.removeAllOf(j)
