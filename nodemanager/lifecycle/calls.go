@@ -44,7 +44,7 @@ func (c *calls) Waiting() int { return c.waiting + len(c.paused) }
 // InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
 func (c *calls) InFlight() []*Task { return c.inFlight }
 
-// Calls yields all unfinished calls.
+// Calls yields all unfinished calls, and those of each caller in order.
 func (c *calls) Calls() iter.Seq[*Task] {
 	return func(yield func(*Task) bool) {
 		for _, q := range append([]*queue{{tasks: c.inFlight}, {tasks: c.paused}}, c.allQueues()...) {

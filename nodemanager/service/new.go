@@ -50,7 +50,7 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.enablePeering()
+	n.peering = allPeeringMethods()
 	n.cluster = clusterRoutes{
 		reroute: n.router.onRefused, locateActor: n.locator.onQuery, prepareCalls: n.locator.prepare,
 		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,

@@ -42,9 +42,9 @@ type peeringMethods struct {
 	queryGroups     func(*placementGroups, *session, *mobulav1.Query, *mobulav1.Reply) bool
 }
 
-// enablePeering gives the node those methods.
-func (sh *shared) enablePeering() {
-	sh.peering = peeringMethods{
+// allPeeringMethods returns those methods.
+func allPeeringMethods() peeringMethods {
+	return peeringMethods{
 		openRemoteJob:   (*sessionServer).openRemoteJob,
 		openLink:        (*peerLinks).startDial,
 		pull:            (*locationTracker).pull,

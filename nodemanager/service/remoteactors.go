@@ -30,15 +30,11 @@ type deathNotice struct {
 	death *mobulav1.ErrorValue
 }
 
-// add creates the entry of an actor whose handle is borrowed. It returns nil if the handle is not borrowed.
-func (ra *remoteActors) add(aid id.Actor, handle *ownership.Object, class string) *actor {
-	b, ok := handle.Producer.(*borrowedObject)
-	if !ok {
-		return nil
+// add creates the entry of an actor whose handle is borrowed. It does nothing for another handle.
+func (ra *remoteActors) add(aid id.Actor, handle *ownership.Object, class string) {
+	if b, ok := handle.Producer.(*borrowedObject); ok {
+		ra.actors.set(aid, newRemoteActor(aid, b.job, handle, class))
 	}
-	a := newRemoteActor(aid, b.job, handle, class)
-	ra.actors.set(aid, a)
-	return a
 }
 
 // ofHandle returns the remote actor whose handle is o. It returns nil if there is none, or if nobody on this node has called it.

@@ -48,7 +48,6 @@ var Causes = []*Cause{
 	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
 	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
-	{"an alias is known only to the node that has created it", "7", []Symptom{callFails}, callsAnUnknownAlias},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
 	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, lostAnObjectOwner},
 }
@@ -105,11 +104,6 @@ func (l *link) belongsTo(j *job) bool {
 		return bytes.Equal(decode[mobulav1.Hello](frame[wire.HeaderSize:]).GetJobId(), j.id)
 	}
 	return false
-}
-
-// callsAnUnknownAlias reports whether a call through the handle of a get-if-exists has found no node that knows the handle's id.
-func callsAnUnknownAlias(_ *history, v *violation) bool {
-	return v.work != nil && v.work.actor != nil && v.work.actor.op.GetIfExists && strings.Contains(v.err.GetMessage(), "is not known to")
 }
 
 // outlastsItsDriver reports whether work that is not detached itself was in a job with a detached actor, after the driver had exited.
