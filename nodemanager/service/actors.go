@@ -59,6 +59,7 @@ type checkpointPuller interface {
 type remoteCaller interface {
 	callee(j *job, aid id.Actor, handle *ownership.Object, class string) *actor
 	queued(a *actor)
+	hasCalled(j *job, aid id.Actor) bool
 	kill(a *actor, m *mobulav1.KillActor)
 	killUpstream(s *session, m *mobulav1.KillActor, aid id.Actor) bool
 }
@@ -180,6 +181,8 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 	}
 	if a.Remote() {
 		ab.router.queued(a)
+	} else if a.job != s.job {
+		a.handle.SharedAcrossJobs = true // The call grants access, as a lookup by name does.
 	}
 	ab.loop.applyLifecycleEffects()
 }
@@ -319,6 +322,9 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
+	if handle == nil && s.link == nil && !ab.router.hasCalled(s.job, aid) {
+		return nil // A job may kill only an actor whose handle it has got, or that it has called.
+	}
 	if a != nil { // Only this node knows what an alias stands for.
 		aid, handle, m.ActorId = a.id, a.handle, a.id[:]
 	}

@@ -87,6 +87,15 @@ func (cr *callRouter) find(j *job, aid id.Actor) *route {
 	return nil
 }
 
+// hasCalled reports whether a job has a route to an actor, or a link to the node on which this node has found the actor.
+func (cr *callRouter) hasCalled(j *job, aid id.Actor) bool {
+	if cr.cfg.Network == nil {
+		return false
+	}
+	_, found := cr.peering.recallActor(cr.locator, j, aid)
+	return found || cr.find(j, aid) != nil
+}
+
 // routesOf returns the routes whose calls hold a handle.
 func (cr *callRouter) routesOf(handle *ownership.Object) []*route { return cr.byHandle[handle] }
 

@@ -35,6 +35,9 @@ type peeringMethods struct {
 	endRoutes       func(*callRouter, *job)
 	fetchProgram    func(*artifact.Cache, context.Context, id.Node, *mobulav1.Hello) (*os.File, error)
 	askForActor     func(*actorResolver, context.Context, *session, id.Node, *mobulav1.GetActor, *mobulav1.Reply) error
+	recallActor     func(*actorLocator, *job, id.Actor) (located, bool)
+	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
+	returnCall      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	storeCode       func(*durableActors, *actor)
 	searchRoute     func(*callRouter, *route)
 	searchHandle    func(*ownerTransfers, *ownership.Object, *job, *link, *mobulav1.ErrorValue)
@@ -65,6 +68,9 @@ func allPeeringMethods() peeringMethods {
 		endRoutes:       (*callRouter).endJob,
 		fetchProgram:    (*artifact.Cache).FetchProgram,
 		askForActor:     (*actorResolver).askNodeForActor,
+		recallActor:     (*actorLocator).recall,
+		returnTask:      (*remoteObjects).returnFunctionResult,
+		returnCall:      (*remoteObjects).returnCallResult,
 		storeCode:       (*durableActors).storeCodeNow,
 		searchRoute:     (*callRouter).runSearch,
 		searchHandle:    (*ownerTransfers).startSearch,

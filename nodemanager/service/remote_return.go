@@ -15,9 +15,9 @@ func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []by
 	case o.Producer != t: // The task has reached this node a second time, and its other copy has taken the result.
 		return false
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
-		return ro.returnFunctionResult(l, t, o, failure)
+		return ro.peering.returnTask(ro, l, t, o, failure)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.whyReturned(failure) != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED:
-		return ro.returnCallResult(l, t, o, failure)
+		return ro.peering.returnCall(ro, l, t, o, failure)
 	default:
 		return false
 	}
