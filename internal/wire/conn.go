@@ -25,7 +25,8 @@ type Conn struct {
 	nc     net.Conn
 	socket net.Conn        // beneath nc, if that is TLS; else nc
 	sealed *tlsbatch.Queue // what TLS makes of what is written to nc; nil without TLS
-	raw    syscall.RawConn // of socket; nil when it has none: then TryFlush kicks
+	raw    syscall.RawConn // of socket; nil when it has none
+	try    tryWriter       // nc, if that is a channel; without raw and try, TryFlush kicks
 
 	rawSyscalls bool // see UseRawSyscalls
 
@@ -80,6 +81,7 @@ func NewConn(nc net.Conn, outMax int) *Conn {
 		c.sealed.Hold()
 		c.socket = c.sealed.Conn
 	}
+	c.try, _ = nc.(tryWriter)
 	if sc, ok := c.socket.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
 			c.raw = raw
@@ -168,7 +170,7 @@ func (c *Conn) Flush() error {
 
 // TryFlush writes what the socket takes without blocking and leaves the rest to the connection's goroutine.
 func (c *Conn) TryFlush() {
-	if c.raw == nil {
+	if c.raw == nil && c.try == nil {
 		c.Kick()
 		return
 	}
@@ -283,11 +285,15 @@ func (c *Conn) writeSome() (full bool) {
 			return true // descriptors are rare: the goroutine sends them
 		}
 		var n int
-		var werr error
-		err := c.raw.Write(func(fd uintptr) bool {
-			n, werr = c.writeNow(fd, c.tail)
-			return true
-		})
+		var err, werr error
+		if c.try != nil {
+			n, err = c.try.TryWrite(c.tail)
+		} else {
+			err = c.raw.Write(func(fd uintptr) bool {
+				n, werr = c.writeNow(fd, c.tail)
+				return true
+			})
+		}
 		if err != nil {
 			c.Fail(err)
 			return false

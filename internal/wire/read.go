@@ -77,6 +77,9 @@ func (c *Conn) Next() (kind mobulav1.FrameKind, payload []byte, ok bool, err err
 		return 0, nil, false, nil
 	}
 	h, err := parseHeader(unread)
+	if channel := Frame(unread).Channel(); err == nil && channel != 0 {
+		err = &ProtocolError{Reason: fmt.Sprintf("reserved header field is %d", channel)}
+	}
 	if err != nil {
 		return 0, nil, false, c.readError(err)
 	}

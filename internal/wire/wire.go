@@ -1,7 +1,8 @@
 // Package wire carries the frames of the session protocol over a stream socket: length-prefixed protobuf messages, coalesced into
 // few writes, with file descriptors beside them on Unix sockets. docs/internals/protocol/README.md states the format.
 //
-// A frame is an 8-byte header (payload length uint32, kind uint16, zero uint16, all little-endian) and its payload.
+// A frame is an 8-byte header (payload length uint32, kind uint16, channel uint16, all little-endian) and its payload. The channel is 0,
+// except on a connection between two nodes.
 package wire
 
 import (
@@ -77,9 +78,6 @@ func parseHeader(b []byte) (header, error) {
 	size := binary.LittleEndian.Uint32(b)
 	if size > MaxPayload {
 		return header{}, &ProtocolError{Reason: fmt.Sprintf("payload of %d bytes exceeds %d", size, MaxPayload)}
-	}
-	if z := binary.LittleEndian.Uint16(b[6:]); z != 0 {
-		return header{}, &ProtocolError{Reason: fmt.Sprintf("reserved header field is %d", z)}
 	}
 	return header{size: int(size), kind: mobulav1.FrameKind(binary.LittleEndian.Uint16(b[4:]))}, nil
 }

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -94,20 +93,17 @@ func (l *link) peerAddress() *mobulav1.PeerAddress {
 	return &mobulav1.PeerAddress{NodeId: l.node[:], Address: l.address}
 }
 
-// onQuery answers a peer. The calls of a link that the peer has replaced must be dropped first, or they could start after later calls.
-func (al *actorLocator) onQuery(s *session, question []byte, r *mobulav1.Reply) {
+// onQuery answers a peer.
+func (al *actorLocator) onQuery(question []byte, r *mobulav1.Reply) {
 	aid, err := id.FromBytes[id.Actor](question)
-	switch {
-	case err != nil:
+	if err != nil {
 		r.Error = &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: "the query locate_actor is malformed: " + err.Error(),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}
-	case slices.ContainsFunc(s.job.links, func(l *link) bool { return l.node == s.link.node && l.replaced }):
-		r.Location = &mobulav1.ActorLocation{State: mobulav1.ActorLocation_STATE_PENDING, ActorId: question}
-	default:
-		r.Location, r.Error = al.answer(aid)
+		return
 	}
+	r.Location, r.Error = al.answer(aid)
 }
 
 // remember notes where an actor was found.

@@ -165,7 +165,7 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 		return
 	}
 	if s.link != nil {
-		ab.callFromPeer(s.link, ab.byID[aid], t, m)
+		ab.callFromPeer(ab.byID[aid], t, m)
 		return
 	}
 	a := s.reconnection.queueCall(aid, t)
@@ -188,9 +188,9 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 }
 
 // callFromPeer queues a peer's call, or refuses it. The peer has checked that its client may call the actor.
-func (ab *actorTable) callFromPeer(l *link, a *actor, t *task, m *mobulav1.Submit) {
+func (ab *actorTable) callFromPeer(a *actor, t *task, m *mobulav1.Submit) {
 	var callee *lifecycle.Actor
-	if a != nil && !l.replaced && string(a.id[:]) == string(m.GetActorId()) { // The peer must learn what an alias stands for.
+	if a != nil && string(a.id[:]) == string(m.GetActorId()) { // The peer must learn what an alias stands for.
 		callee = &a.Actor
 	}
 	if ab.lifecycle.Routing().PeerCall(callee, t.caller(m), &t.Task, m, ab.loop.now()) {

@@ -180,7 +180,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		storage:     n.storage,
 		jobs:        n.jobs,
 		unavailable: make(map[id.Node]string),
-		deadThrough: make(map[id.Node]uint64),
 		bulk:        make(map[id.Node]bulkClient),
 	}
 	n.reachability = &reachabilityProber{

@@ -2,11 +2,9 @@ package service
 
 import (
 	"math"
-	"net"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -52,7 +50,7 @@ func (w *world) checkDrain(values int) (may bool) {
 func TestAConfirmationOfAnEarlierPauseDoesNotCompleteADrain(t *testing.T) {
 	t.Parallel()
 	_, w := openTwo(t)
-	p := w.dialedBy(1)
+	p := w.dialedBy()
 	expect[*mobulav1.Welcome](p)
 	var rounds []uint32
 	for _, values := range []int{0, 1, 0} {
@@ -79,10 +77,7 @@ func TestALinkThatOpensAsTheNodeLeavesIsToldToPauseCalls(t *testing.T) {
 	if !w.checkDrain(0) {
 		t.Fatal("an idle node may not leave")
 	}
-	p := w.connect(func(nc net.Conn) error { return w.n.ServeNode(nc, id.Node{9}, ProtocolSession) })
-	h, jid := hello(), id.Job{9}
-	h.Role, h.JobId, h.Reconnects = mobulav1.Role_ROLE_NODE, jid[:], true
-	p.send(h)
+	p := w.dialedBy(func(h *mobulav1.Hello) { h.Reconnects = true })
 	expect[*mobulav1.Welcome](p)
 	if got := expect[*mobulav1.Vacancy](p).GetDraining(); got != mobulav1.Draining_DRAINING_LAST {
 		t.Errorf("the first notice is %v", got)

@@ -107,6 +107,14 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 		return true, handle(s, payload, func(s *session, m *mobulav1.Hold) error {
 			return cmp.Or(n.objects.onHold(s, m), n.actors.announceHeld(s, m))
 		})
+	case mobulav1.FrameKind_FRAME_KIND_TEMPLATE:
+		return true, handle(s, payload, func(s *session, m *mobulav1.Template) error {
+			number := m.GetId()
+			if err := n.templates.onTemplate(s, m); err != nil {
+				return err
+			}
+			return onPeerTemplate(s.link, s.template(number))
+		})
 	case mobulav1.FrameKind_FRAME_KIND_REPLY:
 		return true, handle(s, payload, n.peers.onReply)
 	case mobulav1.FrameKind_FRAME_KIND_COLLECT:
@@ -158,7 +166,7 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		if s.link == nil {
 			return &wire.ProtocolError{Reason: "query that only a node sends"}
 		}
-		n.cluster.locateActor(s, k.LocateActor, r)
+		n.cluster.locateActor(k.LocateActor, r)
 	case *mobulav1.Query_Leave:
 		n.mover.onLeave(s)
 	case *mobulav1.Query_KeyValue:

@@ -146,6 +146,9 @@ func (p *peer) hungUp() {
 		p.wait(p.served, "the node does not notice the end of the session")
 		return
 	}
+	if p.process == nil { // A test that plays a link waits for the effect that it needs.
+		return
+	}
 	wait.UntilMet(p.t, func() string {
 		p.w.n.loop.mu.Lock()
 		defer p.w.n.loop.mu.Unlock()

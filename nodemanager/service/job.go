@@ -48,6 +48,7 @@ type job struct {
 // jobCode describes the program of a job.
 type jobCode struct {
 	executable *os.File          // Go workers are started from this file
+	absent     *absentProgram    // set until this node copies the executable
 	path       string            // the path of the executable, on systems that cannot pass a descriptor
 	digest     func() []byte     // the hash by which other nodes know the executable; computed on first use
 	digests    map[string]string // the results of codedigest.Program; see needDigest
@@ -101,11 +102,11 @@ type jobTemplates struct {
 
 // jobSpillback is what a job knows about other nodes that could run its tasks.
 type jobSpillback struct {
-	selection   nodeSelection
-	spread      spreadState
-	cycles      jobCycles
-	reconnects  bool               // the driver reconnects, so the job may open links to draining nodes
-	closedLinks map[id.Node][]byte // the ids of the links that have closed since the job last opened one to each node
+	selection  nodeSelection
+	spread     spreadState
+	cycles     jobCycles
+	reconnects bool // the driver reconnects, so the job may open links to draining nodes
+	onlyCalls  bool // the job has come to this node only to call actors
 }
 
 // jobLineage is what a job keeps in order to reconstruct lost objects.

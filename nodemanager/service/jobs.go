@@ -167,6 +167,9 @@ func (jt *jobTable) add(j *job) {
 	j.sched.SetPriority(j.budget.priority)
 	j.Init(j.sched, j)
 	j.code.digest = sync.OnceValue(func() []byte { return jt.hashProgram(j.id) })
+	if p := j.code.absent; p != nil && p.hash != nil {
+		j.code.digest = func() []byte { return p.hash }
+	}
 	j.MaxBytes = jt.cfg.JobBytes
 	jt.byID[j.id] = j
 	jt.artifacts.Pin(j.id, j.workers.env[envRuntime])

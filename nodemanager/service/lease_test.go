@@ -26,7 +26,7 @@ func TestANodeWhoseLeaseIsOverStopsWithoutSendingAnything(t *testing.T) {
 	t.Parallel()
 	_, w := openTwo(t)
 	w.n.Membership().RenewLease(time.Hour)
-	other := w.dialedByEpoch(1)
+	other := w.dialedBy()
 	expect[*mobulav1.Welcome](other)
 	d, host := w.pythonDriver()
 	actor := d.submit(d.template(anActor, detachedActor))

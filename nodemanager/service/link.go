@@ -1,10 +1,8 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -26,7 +24,7 @@ type Network interface {
 
 // The protocols between nodes, by their names in TLS protocol negotiation (ALPN).
 const (
-	// ProtocolSession carries the frames of a session, for tasks, outcomes and holds.
+	// ProtocolSession carries the channels of all jobs, with their tasks, outcomes and holds.
 	ProtocolSession = "mobula-session"
 	// ProtocolBulk carries the bytes of values.
 	ProtocolBulk = "mobula-bulk"
@@ -34,25 +32,26 @@ const (
 	ProtocolState = "mobula-state"
 )
 
-// link is the connection between this node and a peer for one job. Each node acts as a client of the other, and has a session for the
+// link is one job's channel on the connection to a peer. Each node acts as a client of the other, and has a session for the
 // other. Objects that depend on the peer are tracked by remoteObjects, and tasks are forwarded to it by spillback.
 type link struct {
 	forwarding
 	node    id.Node
-	epoch   uint64 // the peer's epoch; 0 until its Hello or Welcome has arrived
-	address string // where the peer accepts connections
+	channel linkChannel // nil while this node still waits for the Welcome
+	address string      // where the peer accepts connections
 	job     *job
 	session *session // nil before the link is open, and after it has closed
 	bytes   *transfer.Client
 	opened  chan struct{} // closed when the link is open or was refused
 	refused error         // set before opened is closed
+	closed  chan struct{} // closed by the event that handles the end of an open link
 
 	draining, quiet    bool // the peer is draining; the peer has confirmed that it sends no more work to this draining node
 	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	forCalls           bool // this node opens the link for calls
-	replaced           bool // the peer has closed the link and opened another, but this node still reads from it
+	bringsCalls        bool // the peer has opened the link for calls
 	queries            sentQueries
 	asOwner            lifecycle.RemoteOwner // the peer as the owner of work that outlives the driver
 	roundTrip          scheduler.RoundTrip   // measured with the requests for capacity reports
@@ -65,7 +64,10 @@ type link struct {
 }
 
 func newLink(node id.Node, j *job) *link {
-	return &link{node: node, job: j, opened: make(chan struct{}), queries: sentQueries{waiting: make(map[uint64]chan *mobulav1.Reply)}}
+	return &link{
+		node: node, job: j, opened: make(chan struct{}), closed: make(chan struct{}),
+		queries: sentQueries{waiting: make(map[uint64]chan *mobulav1.Reply)},
+	}
 }
 
 // prepareDial prepares a link that this node opens, and gives it the id by which it can be fenced. hint is as for init.
@@ -78,13 +80,15 @@ func (l *link) prepareDial(address string, hint uint32) {
 // onWelcome records the peer's first credit, for a link that this node opens.
 func (l *link) onWelcome(w *mobulav1.Welcome) {
 	l.raiseCredit(w.GetCreditBytes(), w.GetCreditCount())
-	l.epoch = w.GetEpoch()
 }
+
+// useChannel gives the link its channel.
+func (l *link) useChannel(ch linkChannel) { l.channel = ch }
 
 // onHello prepares a link that the peer opens.
 func (l *link) onHello(h *mobulav1.Hello) {
 	l.address, l.id = h.GetAddress(), h.GetLinkId()
-	l.epoch, l.toDriver = h.GetEpoch(), driverNodeOf(h).node == l.node
+	l.bringsCalls, l.toDriver = h.GetForCalls(), driverNodeOf(h).node == l.node
 	l.init(l, 0)
 	l.raiseCredit(creditWindow, creditCount)
 }
@@ -95,8 +99,8 @@ func (l *link) onOpened(s *session, j *job) { l.session, l.job = s, j }
 // onClosed separates the link from its session, and removes it from its job.
 func (l *link) onClosed() {
 	l.job.unlink(l)
-	l.job.noteClosed(l)
 	l.session = nil
+	close(l.closed)
 }
 
 // noteBorrowedRef notes that the peer has sent a ref to an object that this node does not own.
@@ -120,57 +124,17 @@ func (l *link) lost(err error) *mobulav1.ErrorValue {
 	return e
 }
 
-const (
-	// linkIDSize is the length of a link's id.
-	linkIDSize = 16
-	// closedLinksMax is how many closed links a Hello names.
-	closedLinksMax = 8
-)
-
-// noteClosed remembers a link that this node has closed, and that the peer may still regard as open.
-func (j *job) noteClosed(l *link) {
-	if len(l.id) != linkIDSize || l.peerDead {
-		return
-	}
-	if j.spillback.closedLinks == nil {
-		j.spillback.closedLinks = make(map[id.Node][]byte)
-	}
-	ids := slices.Concat(j.spillback.closedLinks[l.node], l.id)
-	j.spillback.closedLinks[l.node] = ids[max(0, len(ids)-closedLinksMax*linkIDSize):]
-}
-
-// closedByPeer reports whether the Hello of a second link from the peer of l shows that the peer has closed l. Two links are also open if
-// both nodes have dialed at the same time, or if a Hello has arrived after its sender gave up.
-func (l *link) closedByPeer(h *mobulav1.Hello) bool {
-	for closed := range slices.Chunk(h.GetClosedLinkIds(), linkIDSize) {
-		if bytes.Equal(closed, l.id) {
-			return true
-		}
-	}
-	return false
-}
-
-// forgetClosed forgets the closed links to a node that has been told of them, or that is dead.
-func (j *job) forgetClosed(node id.Node) { delete(j.spillback.closedLinks, node) }
+// linkIDSize is the length of a link's id.
+const linkIDSize = 16
 
 // linkTo returns the job's link to a node, or nil. It prefers an open link.
 func (j *job) linkTo(node id.Node) (found *link) {
 	for _, l := range j.links {
-		if l.node == node && !l.replaced && (found == nil || found.session == nil) {
+		if l.node == node && (found == nil || found.session == nil) {
 			found = l
 		}
 	}
 	return found
-}
-
-// closeReplaced closes the links to a node that its Hello names as closed.
-func (j *job) closeReplaced(node id.Node, h *mobulav1.Hello) {
-	for _, l := range j.links {
-		if l.node == node && l.session != nil && len(l.id) > 0 && len(h.GetLinkId()) > 0 && l.closedByPeer(h) {
-			l.replaced = true
-			l.session.conn.Fail(errors.New("it has opened another connection, so it has lost this one"))
-		}
-	}
 }
 
 // addLink adds a link to the job.

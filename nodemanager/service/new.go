@@ -23,9 +23,11 @@ type clusterRoutes struct {
 	linkEnded     func(l *link, mayHaveRecords bool, err error)
 	forwardExcess func(*scheduler.Class)
 	serveBulk     func(net.Conn) error
+	serveLinks    func(nc net.Conn, from id.Node) error
+	closeLinks    func()
 	orphanQuery   func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
 	reroute       func(a *actor)
-	locateActor   func(s *session, question []byte, r *mobulav1.Reply)
+	locateActor   func(question []byte, r *mobulav1.Reply)
 	prepareCalls  func(j *job, aid id.Actor) // runs without the lock
 }
 
@@ -56,6 +58,8 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,
 		serveBulk: func(nc net.Conn) error { return transfer.Serve(nc, n.transferSource) },
 	}
+	channels := n.peers.openPool(n.sessions.serveChannel)
+	n.cluster.serveLinks, n.cluster.closeLinks = channels.Accept, channels.Close
 	n.cluster.orphanQuery = n.orphanRouter.onQuery
 	n.cluster.start = func() {
 		if n.cfg.Network != nil {

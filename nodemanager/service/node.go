@@ -198,6 +198,9 @@ func (n *Node) Close() error {
 	n.durable.flush()
 	n.jobs.flushEnds()
 	n.loop.stopBackground()
+	if n.cluster.closeLinks != nil {
+		n.cluster.closeLinks()
+	}
 	n.peers.closeBulkClients()
 	return errors.Join(err, n.locations.close(), n.overflow.close(), n.artifacts.Close())
 }
@@ -214,7 +217,7 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 	}
 	switch protocol {
 	case ProtocolSession:
-		return n.sessions.receive(nc, &session{link: newLink(from, nil)})
+		return n.cluster.serveLinks(nc, from)
 	case ProtocolBulk:
 		stop := context.AfterFunc(n.ctx, func() { _ = nc.Close() }) // Closing makes Serve return.
 		defer stop()

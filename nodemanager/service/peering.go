@@ -6,7 +6,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -33,7 +32,8 @@ type peeringMethods struct {
 	handOver        func(*ownerTransfers, *job)
 	removeRoute     func(*callRouter, *route)
 	endRoutes       func(*callRouter, *job)
-	fetchProgram    func(*artifact.Cache, context.Context, id.Node, *mobulav1.Hello) (*os.File, error)
+	prepareLink     func(*sessionServer, *link, *mobulav1.Hello) (*os.File, error)
+	copyProgram     func(*sessionServer, *link, *programNeededError) error
 	askForActor     func(*actorResolver, context.Context, *session, id.Node, *mobulav1.GetActor, *mobulav1.Reply) error
 	recallActor     func(*actorLocator, *job, id.Actor) (located, bool)
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
@@ -66,7 +66,8 @@ func allPeeringMethods() peeringMethods {
 		handOver:        (*ownerTransfers).handOver,
 		removeRoute:     (*callRouter).remove,
 		endRoutes:       (*callRouter).endJob,
-		fetchProgram:    (*artifact.Cache).FetchProgram,
+		prepareLink:     (*sessionServer).prepareLink,
+		copyProgram:     (*sessionServer).copyProgram,
 		askForActor:     (*actorResolver).askNodeForActor,
 		recallActor:     (*actorLocator).recall,
 		returnTask:      (*remoteObjects).returnFunctionResult,

@@ -19,7 +19,7 @@ import (
 // Invariant: the opened channel of a link is closed exactly once. By then the link either has a session, or has the error refused and has
 // been removed from its job.
 //
-// dial, ask, liveNode and linkTo run without the lock, and may block.
+// dial, openChannel, awaitPredecessors, ask, liveNode and linkTo run without the lock, and may block.
 type peerLinks struct {
 	*shared
 	loop    *eventLoop
@@ -30,7 +30,7 @@ type peerLinks struct {
 	sessions  sessionReader
 
 	unavailable map[id.Node]string     // the peers that cannot be reached or refuse links, with the reason
-	deadThrough map[id.Node]uint64     // for each node with a dead epoch, the latest such epoch that this node knows of
+	channels    channelPool            // has its own lock; nil on an embedded node
 	bulk        map[id.Node]bulkClient // the clients for the nodes that other nodes have named as sources of values
 }
 
@@ -55,9 +55,6 @@ type sessionReader interface {
 // dialTimeout is how long it may take to connect to a peer and receive its Welcome.
 const dialTimeout = 15 * time.Second
 
-// errNoWelcome means that a peer has not answered a Hello, although it may have accepted the link.
-var errNoWelcome = errors.New("the node has not answered")
-
 // connect starts to open a link for a job, and returns the link at once. hint is the number of tasks for which the peer is known to have
 // capacity.
 func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
@@ -73,7 +70,7 @@ func (pl *peerLinks) startDial(l *link) *link {
 	hello := pl.describeJob(j)
 	hello.ForCalls = l.forCalls
 	l.describeDriverNode(hello, driverNode{pl.id, pl.cfg.NetworkAddress})
-	hello.LinkId, hello.ClosedLinkIds = l.id, j.spillback.closedLinks[node]
+	hello.LinkId, hello.LacksExecutable = l.id, j.code.absent != nil
 	opened := pl.loop.goBackground(func() {
 		hello.ExecutableHash = j.code.digest()
 		s, err := pl.dial(l, hello)
@@ -83,9 +80,6 @@ func (pl *peerLinks) startDial(l *link) *link {
 		}
 		pl.loop.locked(func() {
 			j.unlink(l)
-			if errors.Is(err, errNoWelcome) {
-				j.noteClosed(l)
-			}
 			l.refused = err
 			close(l.opened)
 			pl.backOff(j, node)
@@ -145,7 +139,8 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 		ProtocolVersion: wire.ProtocolVersion, Build: pl.cfg.Build, Role: mobulav1.Role_ROLE_NODE, Pid: int32(pl.cfg.PID), Language: j.language,
 		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
 		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, LanguageVersion: j.workers.host.version,
-		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "", Priority: j.budget.priority,
+		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "" || j.code.absent != nil,
+		Priority: j.budget.priority,
 	}
 	for name, fingerprint := range j.code.functions {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})
@@ -156,29 +151,17 @@ func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
 // dial connects to the peer of a link, and opens the link's session.
 func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	hello.Reconnects = l.job.spillback.reconnects // The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
-	hello.Epoch = pl.cfg.Epoch
 	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
 	defer cancel()
-	nc, err := dialPeer(ctx, pl.shared, l.node, l.address, ProtocolSession)
+	ch, conn, w, err := pl.openChannel(ctx, l, hello)
+	if err != nil && ch != nil && ch.ConnectionLost() { // An idle connection may have been broken for a while.
+		ch, conn, w, err = pl.openChannel(ctx, l, hello)
+	}
 	if err != nil {
 		return nil, err
 	}
-	conn := wire.NewConn(nc, 0)
-	if pl.cfg.OwnProcess {
-		conn.UseRawSyscalls()
-	}
-	stop := context.AfterFunc(ctx, func() { conn.Fail(context.Cause(ctx)) })
-	w, err := greet(conn, hello)
-	if err == nil && !stop() {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		stop()
-		_ = conn.Close() // The caller needs err, not the error of Close.
-		if _, refused := errors.AsType[*refusal](err); !refused {
-			err = fmt.Errorf("%w: %w", errNoWelcome, err)
-		}
-		return nil, err
+	if err := pl.awaitPredecessors(ctx, l.job.id, l.node); err != nil {
+		return nil, errors.Join(err, conn.Close())
 	}
 	s := new(session)
 	s.begin(conn)
@@ -189,14 +172,14 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 		return nil, errShutdown
 	}
 	l.onWelcome(w) // The callers of linkTo read the link without the lock, as soon as attach has opened it.
-	if err := pl.checkEpochs(l); err != nil {
+	l.useChannel(ch)
+	if err := pl.checkChannel(l); err != nil {
 		_ = conn.Close() // No work has been sent, so an error does not matter.
 		return nil, err
 	}
 	pl.attach(s, l, l.job)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
-	l.job.forgetClosed(l.node)
 	pl.spillback.forwardAllExcess(l.job)
 	pl.loop.flushEvent()
 	return s, nil

@@ -1,10 +1,8 @@
 package service
 
 import (
-	"bytes"
-	"context"
+	"io"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -13,94 +11,123 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// dialedBy opens a link as the driver's node of a job would. number stands for the link's id, and closed for the links that the Hello names.
-func (w *world) dialedBy(number byte, closed ...byte) *peer {
-	from, jid := id.Node{9}, id.Job{9}
-	p := w.connect(func(nc net.Conn) error { return w.n.ServeNode(nc, from, ProtocolSession) })
-	h := hello()
-	h.Role, h.JobId, h.DriverNodeId, h.LinkId = mobulav1.Role_ROLE_NODE, jid[:], from[:], bytes.Repeat([]byte{number}, linkIDSize)
-	for _, c := range closed {
-		h.ClosedLinkIds = append(h.ClosedLinkIds, bytes.Repeat([]byte{c}, linkIDSize)...)
-	}
-	p.send(h)
+func forCalls(h *mobulav1.Hello) { h.ForCalls = true }
+
+// welcomed waits for the Welcome of a link.
+func welcomed(p *peer) *peer {
+	p.t.Helper()
+	p.welcome = expect[*mobulav1.Welcome](p)
 	return p
 }
 
-func TestALateHelloDoesNotCloseTheLinkThatHasReplacedIt(t *testing.T) {
-	t.Parallel()
-	_, there := openTwo(t)
-	second := there.dialedBy(2, 1)
-	expect[*mobulav1.Welcome](second)
-	first := there.dialedBy(1)
-	expect[*mobulav1.Welcome](first)
-	first.hungUp()
-	second.silence()
+// awaitLinks waits until a job has that many links on the node. A job that is not there has none.
+func (w *world) awaitLinks(job id.Job, want int) {
+	w.t.Helper()
+	wait.UntilMet(w.t, func() (why string) {
+		w.locked(func(n *Node) {
+			if j := n.jobs.get(job); j == nil && want > 0 || j != nil && (len(j.links) != want || want == 0) {
+				why = "the job has another number of links"
+			}
+		})
+		return why
+	})
 }
 
-func TestAHelloThatNamesTheDriverLinkClosesIt(t *testing.T) {
+// openDialing returns a node whose connections the test accepts.
+func openDialing(t *testing.T) (*world, dialRecorder) {
+	network := dialRecorder{t, make(chan net.Conn)}
+	return open(t, func(c *Config) { c.Network = network }), network
+}
+
+func TestALinkWaitsForItsPredecessorAndNotForOtherJobs(t *testing.T) {
 	t.Parallel()
-	for name, openedHere := range map[string]bool{"the peer has opened it": false, "this node has opened it": true} {
+	w, network := openDialing(t)
+	other, job := w.playNode(id.Node{9}, 1), id.Job{9}
+	first := welcomed(other.link(job, forCalls, func(h *mobulav1.Hello) { h.SendsExecutable = true }))
+	first.template(aFunction)
+	copying := <-network.accepted // The reader of the first link now waits for the program.
+	first.hangUp()
+
+	second := other.link(job)
+	welcomed(other.link(id.Job{8})).silence()
+	w.awaitLinks(job, 1)
+
+	go func() {
+		for nc := copying; t.Context().Err() == nil; {
+			_ = nc.Close() // The copy fails.
+			select {
+			case nc = <-network.accepted:
+			case <-t.Context().Done():
+			}
+		}
+	}()
+	welcomed(second).silence()
+	w.awaitLinks(job, 1)
+}
+
+func TestALinkOpensAlthoughAnIdleConnectionWasBroken(t *testing.T) {
+	t.Parallel()
+	w, network := openDialing(t)
+	job := id.Job(w.driver().welcome.GetJobId())
+	var l *link
+	w.locked(func(n *Node) { l = n.peers.connect(n.jobs.get(job), id.Node{2}, "", 0) })
+	broken := <-network.accepted
+	expect[*mobulav1.Hello](w.playNode(id.Node{2}, 1).accept(broken))
+	if err := broken.Close(); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-l.opened:
+		t.Fatalf("the link is given up: %v", l.refused)
+	case nc := <-network.accepted:
+		p := w.playNode(id.Node{2}, 1).accept(nc)
+		expect[*mobulav1.Hello](p)
+		p.send(new(mobulav1.Welcome))
+		p.silence()
+	case <-time.After(waitTimeout):
+		t.Fatal("the node does not connect again")
+	}
+}
+
+func TestTheEndOfALinkForCallsClosesNoOtherLink(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*mobulav1.Hello){"for calls": forCalls, "for other work": func(*mobulav1.Hello) {}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, there := openTwo(t)
-			first := there.dialedBy(1)
-			expect[*mobulav1.Welcome](first)
-			there.locked(func(n *Node) { n.jobs.get(id.Job{9}).driverLink.replacesDriverLink = openedHere })
-			expect[*mobulav1.Refused](there.dialedBy(3, 1, 2))
-			first.cutOff()
-			expect[*mobulav1.Welcome](there.dialedBy(4, 1, 2))
+			w, _ := openDialing(t)
+			job := id.Job{9}
+			first := welcomed(w.playNode(id.Node{9}, 1).link(job, forCalls))
+			second := welcomed(w.playNode(id.Node{8}, 1).link(job, change, func(h *mobulav1.Hello) { h.DriverNodeId = nil }))
+			first.hangUp()
+			w.awaitLinks(job, 1)
+			second.silence()
+			w.locked(func(n *Node) { n.jobs.get(job).learnDriverNode(driverNode{}) })
+			second.hangUp()
+			w.awaitLinks(job, 0)
 		})
 	}
 }
 
-// dialRecorder is a network whose connections the test accepts.
-type dialRecorder struct {
-	t        *testing.T
-	accepted chan net.Conn
-}
-
-// Dial implements Network.
-func (r dialRecorder) Dial(ctx context.Context, _ id.Node, _, _ string) (net.Conn, error) {
-	near, far := socketpair(r.t)
-	select {
-	case r.accepted <- far:
-		return near, nil
-	case <-ctx.Done():
-		_, _ = near.Close(), far.Close() // Nothing was sent.
-		return nil, ctx.Err()
-	}
-}
-
-func TestAHelloNamesTheLinksThatThePeerMayStillRegardAsOpen(t *testing.T) {
+func TestALinkForCallsCopiesTheProgramOnlyWhenATaskFollows(t *testing.T) {
 	t.Parallel()
-	network := dialRecorder{t, make(chan net.Conn)}
-	w := open(t, func(c *Config) { c.Network, c.HeartbeatInterval = network, time.Hour })
-	jid := id.Job(w.driver().welcome.GetJobId())
-	var want []byte
-	for _, answer := range []message{&mobulav1.Welcome{}, nil, &mobulav1.Refused{}, &mobulav1.Welcome{}, nil} {
-		w.locked(func(n *Node) { n.peers.connect(n.jobs.get(jid), id.Node{2}, "", 0) })
-		p := w.over(<-network.accepted)
-		h := expect[*mobulav1.Hello](p)
-		if !bytes.Equal(h.GetClosedLinkIds(), want) {
-			t.Fatalf("the Hello names %x, want %x", h.GetClosedLinkIds(), want)
-		}
-		switch answer.(type) {
-		case nil:
-			want = slices.Concat(want, h.GetLinkId())
-		case *mobulav1.Welcome:
-			want = h.GetLinkId()
-		}
-		if answer != nil {
-			p.send(answer)
-		}
-		p.hangUp()
-		wait.UntilMet(t, func() (why string) {
-			w.locked(func(n *Node) {
-				if len(n.jobs.get(jid).links) > 0 {
-					why = "the link is open"
-				}
-			})
-			return why
-		})
+	here, there := openBoth(t)
+	network, _ := here.n.cfg.Network.(port)
+	d := here.driverOf("the program")
+	var j *job
+	here.locked(func(n *Node) { j = n.jobs.get(id.Job(d.welcome.GetJobId())) })
+	if _, err := here.n.peers.linkForCalls(t.Context(), j, there.n.id, new(string)); err != nil || network.fetches.Load() > 0 {
+		t.Fatalf("the link has the error %v after %d transfers", err, network.fetches.Load())
 	}
+
+	c := d.submit(d.template(aFunction, only("far")))
+	w := there.worker()
+	if got, err := io.ReadAll(io.NewSectionReader(w.process.spec.Executable, 0, 1<<20)); err != nil || string(got) != "the program" {
+		t.Errorf("the worker is started from %q, %v", got, err)
+	}
+	w.done(w.executes(c), "done")
+	d.result(c, 0)
+	there.awaitLinks(j.id, 1)
+	d.goodbye()
+	there.quiescent()
+	here.quiescent()
 }

@@ -29,7 +29,10 @@ type driverRelinker struct {
 // onLinkClosed is called when a job's driver link has closed. cause is the error for the work that the lost node owned, and err is the
 // error of the link.
 func (dr *driverRelinker) onLinkClosed(j *job, cause *mobulav1.ErrorValue, err error) {
-	if dr.loop.closing() || j.Ended() || !j.driverNode.known() || j.driverLink.node == j.driverNode.node {
+	if j.spillback.onlyCalls && j.useOtherCallLink() {
+		return
+	}
+	if dr.loop.closing() || j.Ended() || j.spillback.onlyCalls || !j.driverNode.known() || j.driverLink.node == j.driverNode.node {
 		dr.jobs.driverGone(j, err)
 		return
 	}
@@ -122,6 +125,6 @@ func (j *job) acceptsLink(l *link, h *mobulav1.Hello, driverHere bool) bool {
 		return false // The driver has exited, and another node has brought the job back here.
 	default:
 		// If the driver link is broken, the job may be about to end here. That would stop the work that comes over the new link.
-		return j.driverLink.node != l.node || j.driver == nil || !j.driverLink.closedByPeer(h)
+		return j.driverLink.node != l.node || j.driver == nil || j.driverLink.session != nil
 	}
 }

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/peercred"
 	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/wire"
@@ -115,12 +114,9 @@ func (ss *sessionServer) hello(s *session) error {
 	if err := ss.admit(s, h); err != nil {
 		return err
 	}
-	if h.GetSendsExecutable() && s.link != nil {
-		if executable, err = ss.peering.fetchProgram(ss.artifacts, ss.ctx, s.link.node, h); err != nil {
-			if errors.Is(err, artifact.ErrNotStored) {
-				return refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the program %s is missing: %v", h.GetProgram(), err)
-			}
-			return refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "the job's program could not be fetched: %v", err)
+	if s.link != nil {
+		if executable, err = ss.peering.prepareLink(ss, s.link, h); err != nil {
+			return err
 		}
 	}
 	s.onHello(h)
@@ -260,7 +256,7 @@ func (ss *sessionServer) welcome(s *session) {
 	_, _ = rand.Read(root[:]) // Read never returns an error.
 	s.flow.grant(s.frameWindow())
 	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
-		NodeId: ss.id[:], Epoch: ss.cfg.Epoch, SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
+		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
 		Address: ss.cfg.Address, NodePid: int32(os.Getpid()),
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
@@ -270,59 +266,6 @@ func (ss *sessionServer) welcome(s *session) {
 			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,
 		},
 	})
-}
-
-// openRemoteJob attaches a peer's session to its job, and creates the job if it is new to this node.
-func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable *os.File) error {
-	l := s.link
-	jid, err := id.FromBytes[id.Job](h.GetJobId())
-	if err != nil {
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
-	}
-	l.onHello(h)
-	if err := ss.peers.checkEpochs(l); err != nil {
-		_ = executable.Close() // The file is read-only, and may be nil.
-		return err
-	}
-	from := driverNodeOf(h)
-	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, h, from.node == ss.id) {
-		if executable != nil {
-			_ = executable.Close() // The job has its own.
-		}
-		if j.driverLink != nil && j.driver != nil && from.known() && from.node != ss.id {
-			j.learnDriverNode(from)
-		}
-		j.closeReplaced(l.node, h)
-		j.addLink(l)
-		ss.peers.attach(s, l, j)
-		if j.driverLink != nil && j.driver == nil && l.toDriver { // Detached actors have kept the job here while the driver's node was cut off.
-			j.reachDriverOver(l, s)
-			j.learnDriverNode(from)
-			j.DriverReturned()
-			j.lineage.records.MarkUnwritten()
-		}
-		return nil
-	}
-	if h.GetReplacesHome() {
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "job %v has ended", jid)
-	}
-	if j := ss.jobs.get(jid); j != nil {
-		if old := j.driverLink; old != nil && old.node == l.node && old.session != nil { // The peer's next attempt succeeds.
-			old.session.conn.Fail(errors.New("it has opened another connection, so it has lost this one"))
-		}
-		return refuse(mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS, "", "job %v already exists on this node", jid)
-	}
-	j, err := ss.jobs.createRemote(h, executable)
-	if err != nil {
-		return err
-	}
-	j.joinOver(jid, l, s)
-	if from.node != ss.id { // Otherwise the driver has exited, and this is the work of a detached actor.
-		j.learnDriverNode(from)
-	}
-	ss.jobs.add(j)
-	ss.peers.attach(s, l, j)
-	return nil
 }
 
 // acceptPause is the pause before a node that has run out of open files accepts again.
@@ -396,6 +339,11 @@ func (ss *sessionServer) read(s *session) error {
 			if needed, ok := errors.AsType[*digestNeededError](err); ok {
 				needed.fill(ss.loop, ss.jobs)
 				continue
+			}
+			if needed, ok := errors.AsType[*programNeededError](err); ok {
+				if err = ss.peering.copyProgram(ss, s.link, needed); err == nil {
+					continue
+				}
 			}
 			return err
 		}

@@ -64,7 +64,7 @@ func (c *crowd) withJob(f func(n *Node, j *job, tmpl *template)) {
 
 // accept opens one more link, and waits for its first task.
 func (c *crowd) accept() {
-	p := c.over(<-c.network.accepted)
+	p := c.playNode(id.Node{2}, 1).accept(<-c.network.accepted)
 	expect[*mobulav1.Hello](p)
 	p.send(&mobulav1.Welcome{CreditBytes: creditWindow, CreditCount: creditCount})
 	expect[*mobulav1.Submit](p)

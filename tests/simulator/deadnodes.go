@@ -5,6 +5,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/tests/simulator/network"
 )
 
@@ -15,8 +16,8 @@ import (
 const (
 	leaseEnds         = "race: a lease expires"
 	commandOfDeadNode = "race: a command of a dead node arrives"
-	helloOfDeadNode   = "race: a dead node opens a link"
-	welcomeOfDeadNode = "race: a dead node accepts a link"
+	helloOfDeadNode   = "race: a dead node opens a connection"
+	welcomeOfDeadNode = "race: a dead node accepts a connection"
 )
 
 // checkDeadSender checks the commands of a node that the control plane has declared dead.
@@ -64,20 +65,20 @@ func (h *history) checkLease(n *node, what string) {
 	}
 }
 
-// checkWrite checks the frames that a node writes to a peer. A node that opens a link cannot know which epoch will answer.
+// checkWrite checks the frames that a node writes to a peer. A node that opens a connection cannot know which epoch will answer.
 func (h *history) checkWrite(n, peer *node, data []byte) {
 	h.checkLease(n, "a frame")
 	if !h.knowsDead(n, peer) {
 		return
 	}
 	for frame := range network.Frames(data) {
-		if kind := kindOf(frame); kind != mobulav1.FrameKind_FRAME_KIND_HELLO && kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
+		if kind := kindOf(frame); wire.Frame(frame).Channel() != 0 || kind != mobulav1.FrameKind_FRAME_KIND_HELLO && kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
 			h.report(deadNodeIsHeard, nil, nil, "%v sends %v to %v", n, kind, peer)
 		}
 	}
 }
 
-// checkReceipt checks a message that arrives at an open end of a link. Only the first message of a link may come from a dead epoch, because
+// checkReceipt checks a message that arrives at an open end of a connection. Only the first message of a connection may come from a dead epoch, because
 // it names that epoch.
 func (h *history) checkReceipt(n, peer *node, data []byte) {
 	if !h.knowsDead(n, peer) {

@@ -9,7 +9,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
@@ -90,7 +89,7 @@ func anyNeed(h *history, v *violation, test func(*work) bool, kinds ...scenario.
 // closedLinks returns the sessions between nodes that had closed at some time, or whose peer was down.
 func closedLinks(h *history, at time.Duration) []*link {
 	return filter(h.links, func(l *link) bool {
-		return l.protocol == service.ProtocolSession && (l.closed != 0 && l.closed <= at || l.nodes[0].wasDown(at) || l.nodes[1].wasDown(at))
+		return l.closed != 0 && l.closed <= at || l.nodes[0].wasDown(at) || l.nodes[1].wasDown(at)
 	})
 }
 

@@ -201,16 +201,12 @@ func (x *work) liveIncarnation() *incarnation {
 	return nil
 }
 
-// link is a connection between two nodes.
+// link is a job's channel between two nodes. The first node has opened it.
 type link struct {
-	protocol string
-	nodes    [2]*node
-	ends     [2]*network.Conn
-	sent     [2][]byte // the frames that each end of a session has written
-	closed   time.Duration
-	broken   bool // a reset or a timeout has closed it
-	timeouts int  // changes when the pending timeouts no longer apply
-	silent   bool
+	nodes  [2]*node
+	sent   [2][]byte // the frames that each end has written
+	closed time.Duration
+	broken bool // a reset or a timeout has closed it
 }
 
 // mentions reports whether any frame has named an object, a task, an actor or a group of some work.

@@ -92,6 +92,9 @@ func (t *trace) frames(detail Detail, from, to string, data []byte) {
 		} else if q := new(mobulav1.Query); kind == mobulav1.FrameKind_FRAME_KIND_QUERY && q.UnmarshalVT(payload) == nil {
 			line = "query " + variantName(q.GetKind()) + t.mentioned(payload)
 		}
+		if channel := wire.Frame(frame).Channel(); channel != 0 {
+			line = fmt.Sprintf("[%d] %s", channel, line)
+		}
 		t.add(detail, "%s -> %s: %s", from, to, line)
 	}
 }

@@ -27,6 +27,8 @@ type wiring struct {
 	history *history
 	rand    *rand.Rand
 	cuts    []*cut
+
+	connections []*connection
 }
 
 // cut blocks one direction. A nil machine stands for the servers.
@@ -58,25 +60,25 @@ func (wr *wiring) healAll() {
 	wr.changed()
 }
 
-// changed starts or stops the timeouts of the links, and continues the queues, after a change of the cuts or of a machine's power.
+// changed starts or stops the timeouts of the connections, and continues the queues, after a change of the cuts or of a machine's power.
 func (wr *wiring) changed() {
-	for _, l := range wr.history.links {
-		if silent := !wr.connects(l.nodes[0].machine, l.nodes[1].machine); silent != l.silent {
-			l.silent = silent
-			if l.timeouts++; silent {
-				wr.startTimeouts(l)
+	for _, c := range wr.connections {
+		if silent := !wr.connects(c.nodes[0].machine, c.nodes[1].machine); silent != c.silent {
+			c.silent = silent
+			if c.timeouts++; silent {
+				wr.startTimeouts(c)
 			}
 		}
 	}
 	wr.clock.Reopen()
 }
 
-func (wr *wiring) startTimeouts(l *link) {
-	current := l.timeouts
-	for _, end := range l.ends {
+func (wr *wiring) startTimeouts(c *connection) {
+	current := c.timeouts
+	for _, end := range c.ends {
 		wr.clock.After(scenario.Lease-time.Duration(wr.rand.Int64N(int64(keepAliveIdle))), func() {
-			if l.timeouts == current && end.Open() {
-				l.broken = l.broken || l.closed == 0
+			if c.timeouts == current && end.Open() {
+				c.onBroken()
 				end.Abort(syscall.ETIMEDOUT)
 			}
 		})
@@ -85,29 +87,29 @@ func (wr *wiring) startTimeouts(l *link) {
 
 // reset breaks the connections between two machines.
 func (wr *wiring) reset(a, b *machine) {
-	for _, l := range wr.history.links {
-		if x, y := l.nodes[0].machine, l.nodes[1].machine; x == a && y == b || x == b && y == a {
-			l.broken = l.broken || l.closed == 0
-			l.ends[wr.rand.IntN(2)].Abort(syscall.ECONNRESET)
+	for _, c := range wr.connections {
+		if x, y := c.nodes[0].machine, c.nodes[1].machine; x == a && y == b || x == b && y == a {
+			c.onBroken()
+			c.ends[wr.rand.IntN(2)].Abort(syscall.ECONNRESET)
 		}
 	}
 }
 
 // disconnect ends the connections of a node whose process has died. What it has written may or may not arrive.
 func (wr *wiring) disconnect(n *node) {
-	for _, l := range wr.history.links {
-		if i := slices.Index(l.nodes[:], n); i >= 0 && (n.machine.off || wr.rand.IntN(2) == 0) {
-			l.ends[i].Abort(syscall.ECONNRESET)
+	for _, c := range wr.connections {
+		if i := slices.Index(c.nodes[:], n); i >= 0 && (n.machine.off || wr.rand.IntN(2) == 0) {
+			c.ends[i].Abort(syscall.ECONNRESET)
 		} else if i >= 0 {
-			_ = l.ends[i].Close() // It cannot fail.
+			_ = c.ends[i].Close() // It cannot fail.
 		}
 	}
 }
 
 func (wr *wiring) closeAll() {
-	for _, l := range wr.history.links {
-		l.ends[0].Abort(net.ErrClosed)
-		l.ends[1].Abort(net.ErrClosed)
+	for _, c := range wr.connections {
+		c.ends[0].Abort(net.ErrClosed)
+		c.ends[1].Abort(net.ErrClosed)
 	}
 }
 
@@ -143,32 +145,30 @@ func (wr *wiring) dial(ctx context.Context, from *node, to *machine, protocol st
 	}
 }
 
-// accept opens a link, and returns the end of the node that has dialed.
+// accept opens a connection, and returns the end of the node that has dialed.
 func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Queue) *network.Conn {
-	l, h := &link{protocol: protocol, nodes: [2]*node{from, to}}, wr.history
-	l.ends[0], l.ends[1] = network.Pipe(forth, back)
-	h.links = append(h.links, l)
-	number := len(h.links)
-	for i, end := range l.ends {
+	c, h := &connection{nodes: [2]*node{from, to}, channels: make(map[uint16]*link)}, wr.history
+	c.ends[0], c.ends[1] = network.Pipe(forth, back)
+	wr.connections = append(wr.connections, c)
+	number := len(wr.connections)
+	for i, end := range c.ends {
 		end.OnEnd = func(err error) {
-			if l.closed == 0 {
-				l.closed = wr.clock.Now()
-			}
-			h.trace.add(Messages, "%v: %s link %d to %v has ended: %v", l.nodes[i], protocol, number, l.nodes[1-i], err)
+			c.onEnd(wr.clock.Now())
+			h.trace.add(Messages, "%v: %s connection %d to %v has ended: %v", c.nodes[i], protocol, number, c.nodes[1-i], err)
 		}
 		if protocol == service.ProtocolSession {
-			peer := fmt.Sprintf("%v (link %d)", l.nodes[i], number)
+			peer := fmt.Sprintf("%v (connection %d)", c.nodes[i], number)
 			end.Framed = true
 			end.OnWrite = func(data []byte) {
-				l.sent[i] = append(l.sent[i], data...)
-				h.checkWrite(l.nodes[i], l.nodes[1-i], data)
+				c.onWrite(h, i, data)
+				h.checkWrite(c.nodes[i], c.nodes[1-i], data)
 			}
 			end.OnReceive = func(data []byte) {
-				h.trace.frames(Messages, l.nodes[1-i].name, peer, data)
-				h.checkReceipt(l.nodes[i], l.nodes[1-i], data)
+				h.trace.frames(Messages, c.nodes[1-i].name, peer, data)
+				h.checkReceipt(c.nodes[i], c.nodes[1-i], data)
 			}
 		}
 	}
-	go to.serve(l.ends[1], from, protocol)
-	return l.ends[0]
+	go to.serve(c.ends[1], from, protocol)
+	return c.ends[0]
 }

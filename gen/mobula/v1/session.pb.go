@@ -109,6 +109,10 @@ const (
 	FrameKind_FRAME_KIND_YIELD FrameKind = 57
 	// Worker to node, and from there to the actor's owner node: Checkpoint.
 	FrameKind_FRAME_KIND_CHECKPOINT FrameKind = 58
+	// In both directions between nodes, without a payload: the sender has closed the frame's channel.
+	FrameKind_FRAME_KIND_CHANNEL_CLOSE FrameKind = 64
+	// In both directions between nodes, without a payload: the receiver may send another 512 KiB on the frame's channel.
+	FrameKind_FRAME_KIND_CHANNEL_WINDOW FrameKind = 65
 )
 
 // Enum value maps for FrameKind.
@@ -154,48 +158,52 @@ var (
 		56: "FRAME_KIND_ACTOR_GONE",
 		57: "FRAME_KIND_YIELD",
 		58: "FRAME_KIND_CHECKPOINT",
+		64: "FRAME_KIND_CHANNEL_CLOSE",
+		65: "FRAME_KIND_CHANNEL_WINDOW",
 	}
 	FrameKind_value = map[string]int32{
-		"FRAME_KIND_UNSPECIFIED":   0,
-		"FRAME_KIND_HELLO":         1,
-		"FRAME_KIND_WELCOME":       2,
-		"FRAME_KIND_REFUSED":       3,
-		"FRAME_KIND_GOODBYE":       4,
-		"FRAME_KIND_TEMPLATE":      8,
-		"FRAME_KIND_CALL_SITE":     9,
-		"FRAME_KIND_SUBMIT":        10,
-		"FRAME_KIND_PUT":           11,
-		"FRAME_KIND_HOLD":          12,
-		"FRAME_KIND_RELEASE":       13,
-		"FRAME_KIND_GET":           14,
-		"FRAME_KIND_CANCEL":        15,
-		"FRAME_KIND_KILL_ACTOR":    16,
-		"FRAME_KIND_CREDIT":        17,
-		"FRAME_KIND_RESULT":        18,
-		"FRAME_KIND_QUERY":         19,
-		"FRAME_KIND_REPLY":         20,
-		"FRAME_KIND_NOTICE":        21,
-		"FRAME_KIND_CONSUMED":      22,
-		"FRAME_KIND_VACANCY":       23,
-		"FRAME_KIND_LOCATION":      24,
-		"FRAME_KIND_SEGMENT":       32,
-		"FRAME_KIND_GRANT_REQUEST": 33,
-		"FRAME_KIND_GRANT":         34,
-		"FRAME_KIND_FREED":         35,
-		"FRAME_KIND_UNPIN":         36,
-		"FRAME_KIND_SEGMENT_GONE":  37,
-		"FRAME_KIND_COLLECT":       38,
-		"FRAME_KIND_EXECUTE":       48,
-		"FRAME_KIND_DONE":          49,
-		"FRAME_KIND_BLOCKED":       50,
-		"FRAME_KIND_UNBLOCKED":     51,
-		"FRAME_KIND_REVOKE":        52,
-		"FRAME_KIND_REVOKED":       53,
-		"FRAME_KIND_CANCEL_TASK":   54,
-		"FRAME_KIND_EXIT":          55,
-		"FRAME_KIND_ACTOR_GONE":    56,
-		"FRAME_KIND_YIELD":         57,
-		"FRAME_KIND_CHECKPOINT":    58,
+		"FRAME_KIND_UNSPECIFIED":    0,
+		"FRAME_KIND_HELLO":          1,
+		"FRAME_KIND_WELCOME":        2,
+		"FRAME_KIND_REFUSED":        3,
+		"FRAME_KIND_GOODBYE":        4,
+		"FRAME_KIND_TEMPLATE":       8,
+		"FRAME_KIND_CALL_SITE":      9,
+		"FRAME_KIND_SUBMIT":         10,
+		"FRAME_KIND_PUT":            11,
+		"FRAME_KIND_HOLD":           12,
+		"FRAME_KIND_RELEASE":        13,
+		"FRAME_KIND_GET":            14,
+		"FRAME_KIND_CANCEL":         15,
+		"FRAME_KIND_KILL_ACTOR":     16,
+		"FRAME_KIND_CREDIT":         17,
+		"FRAME_KIND_RESULT":         18,
+		"FRAME_KIND_QUERY":          19,
+		"FRAME_KIND_REPLY":          20,
+		"FRAME_KIND_NOTICE":         21,
+		"FRAME_KIND_CONSUMED":       22,
+		"FRAME_KIND_VACANCY":        23,
+		"FRAME_KIND_LOCATION":       24,
+		"FRAME_KIND_SEGMENT":        32,
+		"FRAME_KIND_GRANT_REQUEST":  33,
+		"FRAME_KIND_GRANT":          34,
+		"FRAME_KIND_FREED":          35,
+		"FRAME_KIND_UNPIN":          36,
+		"FRAME_KIND_SEGMENT_GONE":   37,
+		"FRAME_KIND_COLLECT":        38,
+		"FRAME_KIND_EXECUTE":        48,
+		"FRAME_KIND_DONE":           49,
+		"FRAME_KIND_BLOCKED":        50,
+		"FRAME_KIND_UNBLOCKED":      51,
+		"FRAME_KIND_REVOKE":         52,
+		"FRAME_KIND_REVOKED":        53,
+		"FRAME_KIND_CANCEL_TASK":    54,
+		"FRAME_KIND_EXIT":           55,
+		"FRAME_KIND_ACTOR_GONE":     56,
+		"FRAME_KIND_YIELD":          57,
+		"FRAME_KIND_CHECKPOINT":     58,
+		"FRAME_KIND_CHANNEL_CLOSE":  64,
+		"FRAME_KIND_CHANNEL_WINDOW": 65,
 	}
 )
 
@@ -971,9 +979,11 @@ type Hello struct {
 	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
 	// Between nodes: a random id of the link, 16 bytes. A fence names the link by it.
 	LinkId []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
-	// Between nodes: the sender's epoch. The receiver refuses an epoch that it knows to be dead.
+	// Between nodes, on channel 0: the sender's epoch. The receiver refuses an epoch that it knows to be dead.
 	Epoch uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Between nodes: the ids of the job's links with the receiver that the sender has closed since it last opened one, 16 bytes each, at most 8.
+	// No node sets or reads this field.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	ClosedLinkIds []byte `protobuf:"bytes,40,opt,name=closed_link_ids,json=closedLinkIds,proto3" json:"closed_link_ids,omitempty"`
 	// Whether the worker honours Execute.needs_permit. Otherwise a task that must not run twice never waits behind another task in an isolated worker.
 	UsesPermits bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
@@ -994,10 +1004,15 @@ type Hello struct {
 	Previous []byte `protobuf:"bytes,62,opt,name=previous,proto3" json:"previous,omitempty"`
 	// Whether the client cannot receive descriptors. A portable node then sends none, because macOS would leave them open in the client.
 	NoDescriptors bool `protobuf:"varint,50,opt,name=no_descriptors,json=noDescriptors,proto3" json:"no_descriptors,omitempty"`
-	// Between nodes: the link is opened for calls of an actor, so a node that takes no new work accepts it too.
-	ForCalls      bool `protobuf:"varint,72,opt,name=for_calls,json=forCalls,proto3" json:"for_calls,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Between nodes: the link is opened for calls of an actor, so a node that takes no new work accepts it too. The receiver copies the job's
+	// program only when other work arrives.
+	ForCalls bool `protobuf:"varint,72,opt,name=for_calls,json=forCalls,proto3" json:"for_calls,omitempty"`
+	// Between nodes, on channel 0: a number that rises with each connection that the sender dials or accepts.
+	Connection uint64 `protobuf:"varint,77,opt,name=connection,proto3" json:"connection,omitempty"`
+	// Between nodes: the sender has not copied the job's program yet, so the receiver cannot copy it from there.
+	LacksExecutable bool `protobuf:"varint,78,opt,name=lacks_executable,json=lacksExecutable,proto3" json:"lacks_executable,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -1241,6 +1256,7 @@ func (x *Hello) GetEpoch() uint64 {
 	return 0
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Hello) GetClosedLinkIds() []byte {
 	if x != nil {
 		return x.ClosedLinkIds
@@ -1308,6 +1324,20 @@ func (x *Hello) GetNoDescriptors() bool {
 func (x *Hello) GetForCalls() bool {
 	if x != nil {
 		return x.ForCalls
+	}
+	return false
+}
+
+func (x *Hello) GetConnection() uint64 {
+	if x != nil {
+		return x.Connection
+	}
+	return 0
+}
+
+func (x *Hello) GetLacksExecutable() bool {
+	if x != nil {
+		return x.LacksExecutable
 	}
 	return false
 }
@@ -1477,8 +1507,10 @@ type Welcome struct {
 	TimeOptions bool `protobuf:"varint,70,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
 	Priorities bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
-	// The node's epoch. Another node closes the link if it knows that epoch to be dead.
+	// The node's epoch. Another node closes the connection if it knows that epoch to be dead.
 	Epoch uint64 `protobuf:"varint,20,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Between nodes, on channel 0: as Hello.connection.
+	Connection uint64 `protobuf:"varint,75,opt,name=connection,proto3" json:"connection,omitempty"`
 	// Whether the node applies Hello.previous and answers Query.adopt.
 	Adopts bool `protobuf:"varint,60,opt,name=adopts,proto3" json:"adopts,omitempty"`
 	// Whether the node uses the portable back end. Its descriptors cannot be opened through /proc, and it answers Query.copy_block.
@@ -1662,6 +1694,13 @@ func (x *Welcome) GetPriorities() bool {
 func (x *Welcome) GetEpoch() uint64 {
 	if x != nil {
 		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Welcome) GetConnection() uint64 {
+	if x != nil {
+		return x.Connection
 	}
 	return 0
 }
@@ -6204,7 +6243,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xa8\v\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xf7\v\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -6241,8 +6280,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x1c\n" +
 	"\alocates\x18\x1c \x01(\bB\x02\x18\x01R\alocates\x12\x17\n" +
 	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12\x14\n" +
-	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\x12&\n" +
-	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x12!\n" +
+	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\x12*\n" +
+	"\x0fclosed_link_ids\x18( \x01(\fB\x02\x18\x01R\rclosedLinkIds\x12!\n" +
 	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12%\n" +
 	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12%\n" +
 	"\ftime_options\x18G \x01(\bB\x02\x18\x01R\vtimeOptions\x12\x1a\n" +
@@ -6253,7 +6292,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\bmay_move\x18= \x01(\bR\amayMove\x12\x1a\n" +
 	"\bprevious\x18> \x01(\fR\bprevious\x12%\n" +
 	"\x0eno_descriptors\x182 \x01(\bR\rnoDescriptors\x12\x1b\n" +
-	"\tfor_calls\x18H \x01(\bR\bforCalls\x1a<\n" +
+	"\tfor_calls\x18H \x01(\bR\bforCalls\x12\x1e\n" +
+	"\n" +
+	"connection\x18M \x01(\x04R\n" +
+	"connection\x12)\n" +
+	"\x10lacks_executable\x18N \x01(\bR\x0flacksExecutable\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -6269,7 +6312,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xd4\x05\n" +
+	"storeBytes\"\xf4\x05\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -6296,7 +6339,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"priorities\x18\x13 \x01(\bR\n" +
 	"priorities\x12\x14\n" +
-	"\x05epoch\x18\x14 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x05epoch\x18\x14 \x01(\x04R\x05epoch\x12\x1e\n" +
+	"\n" +
+	"connection\x18K \x01(\x04R\n" +
+	"connection\x12\x16\n" +
 	"\x06adopts\x18< \x01(\bR\x06adopts\x12\x1a\n" +
 	"\bportable\x182 \x01(\bR\bportable\"6\n" +
 	"\aRefused\x12+\n" +
@@ -6712,7 +6758,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12+\n" +
 	"\x05death\x18\x03 \x01(\v2\x15.mobula.v1.ErrorValueR\x05death\"\x1e\n" +
 	"\x04Exit\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason*\xc9\a\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason*\x86\b\n" +
 	"\tFrameKind\x12\x1a\n" +
 	"\x16FRAME_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FRAME_KIND_HELLO\x10\x01\x12\x16\n" +
@@ -6754,7 +6800,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0fFRAME_KIND_EXIT\x107\x12\x19\n" +
 	"\x15FRAME_KIND_ACTOR_GONE\x108\x12\x14\n" +
 	"\x10FRAME_KIND_YIELD\x109\x12\x19\n" +
-	"\x15FRAME_KIND_CHECKPOINT\x10:*M\n" +
+	"\x15FRAME_KIND_CHECKPOINT\x10:\x12\x1c\n" +
+	"\x18FRAME_KIND_CHANNEL_CLOSE\x10@\x12\x1d\n" +
+	"\x19FRAME_KIND_CHANNEL_WINDOW\x10A*M\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_DRIVER\x10\x01\x12\x0f\n" +

@@ -1,0 +1,60 @@
+package simulator
+
+import (
+	"cmp"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/simulator/network"
+)
+
+// connection connects two nodes. The first node has dialed. It enters its channels into the history as links.
+type connection struct {
+	nodes    [2]*node
+	ends     [2]*network.Conn
+	channels map[uint16]*link
+	closed   time.Duration
+	broken   bool // a reset or a timeout has closed it
+	timeouts int  // changes when the pending timeouts no longer apply
+	silent   bool
+}
+
+// onWrite records the frames that one end has written.
+func (c *connection) onWrite(h *history, end int, data []byte) {
+	for frame := range network.Frames(data) {
+		f := wire.Frame(frame)
+		if f.Channel() != 0 && f.Kind() == mobulav1.FrameKind_FRAME_KIND_HELLO {
+			c.channels[f.Channel()] = &link{nodes: [2]*node{c.nodes[end], c.nodes[1-end]}, closed: c.closed, broken: c.broken}
+			h.links = append(h.links, c.channels[f.Channel()])
+		}
+		switch l := c.channels[f.Channel()]; {
+		case l == nil:
+		case f.Kind() == mobulav1.FrameKind_FRAME_KIND_CHANNEL_CLOSE:
+			l.closed = cmp.Or(l.closed, h.clock.Now())
+		case l.nodes[0] == c.nodes[end]:
+			l.sent[0] = append(l.sent[0], frame...)
+		default:
+			l.sent[1] = append(l.sent[1], frame...)
+		}
+	}
+}
+
+// onBroken is called before a reset or a timeout.
+func (c *connection) onBroken() {
+	if c.closed != 0 {
+		return
+	}
+	c.broken = true
+	for _, l := range c.channels {
+		l.broken = l.closed == 0
+	}
+}
+
+// onEnd is called when either end has closed.
+func (c *connection) onEnd(now time.Duration) {
+	c.closed = cmp.Or(c.closed, now)
+	for _, l := range c.channels {
+		l.closed = cmp.Or(l.closed, now)
+	}
+}
