@@ -2,6 +2,7 @@ package simulator
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -18,6 +19,8 @@ type connection struct {
 	broken   bool // a reset or a timeout has closed it
 	timeouts int  // changes when the pending timeouts no longer apply
 	silent   bool
+	greeted  bool    // the first node has sent its Hello
+	used     [2]bool // that end has written on a channel
 }
 
 // onWrite records the frames that one end has written.
@@ -36,6 +39,34 @@ func (c *connection) onWrite(h *history, end int, data []byte) {
 			l.sent[0] = append(l.sent[0], frame...)
 		default:
 			l.sent[1] = append(l.sent[1], frame...)
+		}
+	}
+}
+
+// These counts show which races a run has had.
+const (
+	crossedDials = "race: two nodes dial each other at once"
+	redial       = "race: a node connects to a peer again"
+)
+
+// checkOneConnection checks invariant 12. first is the first frame that an end is writing.
+func (wr *wiring) checkOneConnection(c *connection, end int, first wire.Frame) {
+	hello := end == 0 && !c.greeted
+	c.greeted = true
+	if !hello && (c.used[end] || first.Channel() == 0) {
+		return
+	}
+	c.used[end] = !hello
+	for _, other := range wr.connections {
+		i := slices.Index(other.nodes[:], c.nodes[end])
+		switch {
+		case other == c || i < 0 || other.nodes[1-i] != c.nodes[1-end]:
+		case !hello && other.used[i] && other.ends[i].Open():
+			wr.history.report(twoConnections, nil, nil, "%v has two connections to %v", c.nodes[end], c.nodes[1-end])
+		case hello && other.used[i]:
+			wr.history.counts[redial]++
+		case hello && other.greeted && other.closed == 0:
+			wr.history.counts[crossedDials]++
 		}
 	}
 }

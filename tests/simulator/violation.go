@@ -39,6 +39,7 @@ const (
 	sendsAfterLease  Symptom = "9: a node sends something after its lease has expired"
 	orphanRuns       Symptom = "10: an orphan runs although nobody can reach it"
 	liveWorkStops    Symptom = "10: a task is stopped although it is held or is no orphan"
+	twoConnections   Symptom = "12: a node uses two connections to one peer"
 )
 
 // Violation is a failure of an invariant.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
@@ -161,6 +162,7 @@ func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Q
 			end.Framed = true
 			end.OnWrite = func(data []byte) {
 				c.onWrite(h, i, data)
+				wr.checkOneConnection(c, i, wire.Frame(data))
 				h.checkWrite(c.nodes[i], c.nodes[1-i], data)
 			}
 			end.OnReceive = func(data []byte) {
