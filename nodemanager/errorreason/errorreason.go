@@ -127,7 +127,7 @@ func (a Actor) Restarting(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 		e.Reason = cause.GetReason()
 	}
 	e.Kind, e.Execution, e.Cause = mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, cause
-	e.Hint = "max_task_retries lets such calls run again, at least once"
+	e.Hint = Hint(cause, SetCallRetries)
 	return e
 }
 
@@ -136,7 +136,7 @@ func (a Actor) Disconnected(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	return a.Identify(&mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Cause: cause,
 		Message: "actor " + a.String() + " is alive, but the connection closed while the call was with it: " + cause.GetMessage(),
-		Hint:    "max_task_retries lets such calls run again, at least once",
+		Hint:    Hint(cause, SetCallRetries),
 	})
 }
 
@@ -156,8 +156,6 @@ func (a Actor) Recorded(record *mobulav1.ActorRecord) *mobulav1.ErrorValue {
 		return a.errorOf(mobulav1.ErrorReason_ERROR_REASON_UNSPECIFIED, "is dead: ", message)
 	}
 	e := a.ProcessDied(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: message, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED})
-	if record.GetMaxRestarts() == 0 {
-		e.Hint = "set max_restarts to restart an actor after such a death"
-	}
+	e.Hint = RestartsHint(record.GetMaxRestarts(), record.GetMaxRestarts() > 0 && record.GetRestarts()-record.GetSpared() >= uint32(record.GetMaxRestarts()))
 	return e
 }

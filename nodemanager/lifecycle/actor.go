@@ -40,10 +40,8 @@ func (s ActorState) String() string {
 
 // Class holds the options that all actors of one Spec share.
 type Class struct {
-	// Restarts is how many times an actor is restarted after its process dies; -1 means no limit. RestartsExplicit is set if the program
-	// chose that number.
-	Restarts         int32
-	RestartsExplicit bool
+	// Restarts is how many times an actor is restarted after its process dies; -1 means no limit.
+	Restarts int32
 	// CallRetries is how many times a call is retried when the actor dies; -1 means no limit.
 	CallRetries int32
 	// Limited means that an actor rejects new calls while PendingMax calls are pending.

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 )
 
 // stoppedError returns a copy of e as the outcome of a stopped task. A task that no executor has received is marked as not executed.
@@ -60,9 +61,12 @@ func (t *Task) crashError(cause *mobulav1.ErrorValue, alone bool) *mobulav1.Erro
 			times += t.Extra.oomKills
 		}
 		e.Hint = fmt.Sprintf("it was killed for lack of memory %d times; %s", times, cause.GetHint())
+	case e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST:
+		e.Hint = fmt.Sprintf("it was tried %d times, and has no retries left", t.attempt)
 	default:
 		e.Hint = fmt.Sprintf("it was tried %d times, and retries ran in their own process", t.attempt)
 	}
+	e.Hint = errorreason.Hint(cause, e.GetHint())
 	return e
 }
 
@@ -82,10 +86,7 @@ func (a *Actor) DeathError(execution mobulav1.Execution) *mobulav1.ErrorValue {
 // diedOf returns the reason for the death of an actor whose process died.
 func (a *Actor) diedOf(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e := a.Record.Identity().ProcessDied(cause)
-	e.Hint = "set max_restarts to restart an actor after such a death"
-	if a.class.RestartsExplicit {
-		e.Hint = "it has no restarts left"
-	}
+	e.Hint = errorreason.Hint(cause, errorreason.RestartsHint(a.class.Restarts, a.restarts == 0))
 	return e
 }
 

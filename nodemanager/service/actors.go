@@ -145,6 +145,9 @@ func (ab *actorTable) create(t *task) {
 		ab.retainSpec(a, t)
 		ab.durable.checkSize(a)
 	}
+	if a.Incarnation() > 1 {
+		prepareRestartHint(ab.loop, a)
+	}
 	switch {
 	case t.from.link != nil || t.HasRun(): // The actor's owner, or its previous owner, has recorded it and claimed its name.
 		ab.tasks.schedule(t)
@@ -297,6 +300,7 @@ func (ab *actorTable) restart(a *actor) {
 	if a.State() == lifecycle.Dead {
 		return
 	}
+	prepareRestartHint(ab.loop, a)
 	t := ab.tasks.newRestart(a)
 	if f := a.hostLoss.fence; f != nil {
 		f.delay(t)

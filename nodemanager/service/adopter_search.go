@@ -44,10 +44,14 @@ func (ad *adopter) findDetached(holder *session, aid id.Actor) *mobulav1.ErrorVa
 	q, r := &mobulav1.GetActor{ActorId: aid[:]}, new(mobulav1.Reply)
 	_, record, _, err := ad.resolver.readActor(q)
 	if err == nil && !record.GetDetached() {
+		hint := "create the actor again, or make it detached"
+		if record != nil && record.GetMaxRestarts() == 0 {
+			hint += " and give it max_restarts"
+		}
 		return &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED, ActorId: aid[:],
 			Message:   fmt.Sprintf("the handle of actor %s belongs to a session that was lost, and the cluster has no such detached actor", aid),
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: "create the actor again, or make it detached and give it max_restarts",
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: hint,
 		}
 	}
 	if q.Name, q.Namespace = record.GetName(), record.GetNamespace(); err == nil {

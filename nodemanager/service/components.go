@@ -527,6 +527,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		objects:  n.objects,
 		envs:     n.envs,
 		actors:   n.actors,
+		router:   n.router,
 		remote:   n.remote,
 	}
 	n.lister = &lister{
@@ -555,6 +556,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		usage:     n.usage,
 		envs:      n.envs,
 		actors:    n.actors,
+		router:    n.router,
 		spillback: n.spillback,
 		groups:    n.groups,
 		explainer: n.explainer,

@@ -8,6 +8,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
@@ -28,6 +29,7 @@ type explainer struct {
 	objects  *objectTable
 	envs     *envBuilder
 	actors   *actorTable
+	router   *callRouter
 	remote   *remoteObjects
 	orphans  *orphanage
 
@@ -71,6 +73,8 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 		return where + ": " + ex.envs.explain(t)
 	case t.Missing() > 0:
 		return fmt.Sprintf("%s: waits for %s: %s", where, arguments(t.Missing()), ex.explainArgs(t))
+	case t.actor() != nil && t.actor().Remote() && t.actor().State() == lifecycle.Restarting:
+		return fmt.Sprintf("%s: waits for actor %s, which %s", where, t.actor(), beingLookedFor)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
 		return fmt.Sprintf("%s: waits for actor %s, which is %v, with %d calls waiting and %d at its process", where, t.actor(), t.actor().State(), t.actor().Waiting(), len(t.actor().InFlight()))
 	default:

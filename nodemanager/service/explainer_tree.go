@@ -37,10 +37,13 @@ func (ex *explainer) explain(subject []byte, ownedOnly bool) stateapi.Explanatio
 	if ownedOnly && o != nil && ownedByPeer(o) {
 		return e.Explanation
 	}
-	if a := ex.actors.get(oid.Task()); a != nil && len(subject) == id.TaskSize {
+	a, ofTask := ex.actors.get(oid.Task()), len(subject) == id.TaskSize
+	switch {
+	case ofTask && a != nil && (!a.Remote() || a.State() == lifecycle.Dead):
 		e.actor(a)
-	} else if o != nil {
-		e.root(o, len(subject) == id.TaskSize)
+	case ofTask && !ownedOnly && e.routes(oid.Task(), a):
+	case o != nil:
+		e.root(o, ofTask)
 	}
 	return e.Explanation
 }
@@ -84,14 +87,6 @@ func (e *explanation) about(step *mobulav1.ExplanationStep) {
 
 // actor explains an actor and, while it is being created, its constructor.
 func (e *explanation) actor(a *actor) {
-	if a.Remote() && a.State() == lifecycle.Restarting {
-		e.line(0, "actor %s: is on another node, which is being looked for, with %d calls waiting", a, a.Waiting()+len(a.InFlight()))
-		e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
-		if l := e.explainer.producingPeer(a.handle); l != nil {
-			e.referTo(0, l.node, a.id[:])
-		}
-		return
-	}
 	e.line(0, "actor %s: %v, incarnation %d, %d calls waiting, %d at its process", a, a.State(), a.Incarnation(), a.Waiting(), len(a.InFlight()))
 	e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
 	if x := a.Executor(); x != nil && linkBehind(x) != nil && a.State() != lifecycle.Dead {
@@ -107,6 +102,41 @@ func (e *explanation) actor(a *actor) {
 		e.line(1, "its constructor runs again: %v", e.explainer.explainQueued(taskBehind(a.CreationTask())))
 		e.about(e.explainer.stepOf(taskBehind(a.CreationTask())))
 	}
+}
+
+// routes explains an actor of another node from this node's routes to it, and reports whether there was anything to say. known is the entry of
+// a borrowed handle, or nil.
+func (e *explanation) routes(aid id.Actor, known *actor) bool {
+	a, peer, text := e.explainer.explainRoutes(aid, known)
+	if a == nil {
+		return false
+	}
+	e.line(0, "actor %s: %s", a, text)
+	e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
+	if peer != nil {
+		e.referTo(0, peer.node, a.id[:])
+	}
+	return true
+}
+
+// explainRoutes returns a record of another node's actor, the link to a peer that knows more, and the state of the routes in words. The record
+// and the link may be nil.
+func (ex *explainer) explainRoutes(aid id.Actor, known *actor) (_ *actor, peer *link, text string) {
+	waiting, where := 0, "is on another node"
+	if known != nil {
+		aid, peer = known.id, ex.remote.upstreamOf(known.handle)
+	}
+	for r := range ex.router.records {
+		if r.id != aid {
+			continue
+		}
+		if waiting += r.Waiting() + len(r.callsBehind()); r.State() == lifecycle.Alive {
+			known, peer = r, linkBehind(r.Executor())
+		} else if r.HasCalls() {
+			known, where = r, beingLookedFor
+		}
+	}
+	return known, peer, fmt.Sprintf("%s, with %d calls waiting on this node", where, waiting)
 }
 
 // root explains the object that was asked about, and adds the deadlock that it waits for, if there is one. ofTask means that the question

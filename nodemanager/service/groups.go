@@ -457,6 +457,7 @@ func groupRemovedError(p *placementGroup) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
 		Message:   fmt.Sprintf("its placement group %x was removed", p.id),
+		Hint:      groupRemovedHint,
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}
 }

@@ -49,7 +49,7 @@ func (pg *placementGroups) locate(t *template, j *job, spec *scheduler.Spec, g *
 	}
 	if p == nil {
 		e := badRequest(fmt.Sprintf("%s: there is no placement group %x", t.name, group))
-		e.Hint = "a group that is not detached is removed when the job that created it ends"
+		e.Hint = groupRemovedHint
 		return e
 	}
 	return pg.locateIn(t, spec, p, int(g.GetBundleIndex()))

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -92,6 +93,8 @@ type jobWorkers struct {
 	preloaded    bool                         // a task has succeeded, so preloading no longer delays the first result
 	plainStarts  int                          // how many workers were started without waiting for imports
 	peerWaits    bool                         // since limitWarner's last look, a peer has asked for capacity at the limit on workers
+
+	driverDirMissing atomic.Bool // the result of checkDriverDir, which is written without the node's lock
 }
 
 // jobTemplates indexes the templates of a job.

@@ -10,6 +10,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -119,7 +120,7 @@ func (l *link) lost(err error) *mobulav1.ErrorValue {
 		e.Message = fmt.Sprintf("%s was lost: %v", l.name(), err)
 	}
 	if l.draining {
-		e.Message += "; it was drained"
+		e.Message, e.Hint = e.GetMessage()+"; it was drained", errorreason.FinishDrain
 	}
 	return e
 }

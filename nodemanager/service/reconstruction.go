@@ -249,6 +249,6 @@ func lostWithNodeError(o *ownership.Object, l *link, cause *mobulav1.ErrorValue)
 		e = errorreason.ObjectLost(o.ID, "was lost with its owner, the node on which a task had put it or submitted its task: %s", cause.GetMessage())
 		e.Hint = fmt.Sprintf("run %s again to get a new ref; if a value must outlive its node, return the value instead of a ref", cmp.Or(b.returnedBy, "the task"))
 	}
-	e.Node, e.Cause = l.node.String(), cause
+	e.Node, e.Cause, e.Hint = l.node.String(), cause, errorreason.Hint(cause, e.GetHint())
 	return e
 }

@@ -2,7 +2,6 @@ package service
 
 import (
 	"crypto/rand"
-	"fmt"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -74,20 +73,6 @@ func (a *actor) callable() bool { return a.State() != lifecycle.Dead && a.handle
 // have the name by now.
 func (a *actor) reconstructible() bool {
 	return a.spec.raw != nil && a.MayRestart() && a.name == "" && !a.killed && !a.handle.Live() && !a.creation.forwardedHere()
-}
-
-// whyNotReconstructed returns the hint for a lost result of a call that is not repeated.
-func (a *actor) whyNotReconstructed(t *task) string {
-	switch {
-	case t.MaxRetries() == 0:
-		return fmt.Sprintf("%s runs at most once; set max_task_retries to repeat the call when its result is lost", t.tmpl.name)
-	case a.State() == lifecycle.Dead && a.Unreachable():
-		return fmt.Sprintf("%s cannot be called again because its actor is dead; keep a handle to the actor for as long as its results are needed", t.tmpl.name)
-	case a.State() == lifecycle.Dead:
-		return fmt.Sprintf("%s cannot be called again because its actor is dead; set max_restarts to restart the actor on another node", t.tmpl.name)
-	default:
-		return "call the method again"
-	}
 }
 
 // appendToSpec returns a copy of a spec with m appended. In protobuf, that replaces singular fields and extends repeated fields.

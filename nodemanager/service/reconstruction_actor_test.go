@@ -1,11 +1,9 @@
 package service
 
 import (
-	"strings"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
@@ -63,41 +61,6 @@ func TestLostResultsOfCallsAreReconstructedByTheNextIncarnation(t *testing.T) {
 				}
 				return ""
 			})
-			d.goodbye()
-			here.quiescent()
-			there.quiescent()
-		})
-	}
-}
-
-func TestALostResultOfACallThatIsNotReconstructedSaysWhy(t *testing.T) {
-	t.Parallel()
-	always := options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) })
-	for name, c := range map[string]struct {
-		actor []func(*mobulav1.Template)
-		drops bool
-		hint  string
-	}{
-		"it runs once":        {[]func(*mobulav1.Template){restarts(1)}, false, "max_task_retries"},
-		"its actor is dead":   {[]func(*mobulav1.Template){always}, false, "max_restarts"},
-		"its actor had ended": {[]func(*mobulav1.Template){always}, true, "keep a handle"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			here, there := openTwo(t, onlyThere)
-			d := here.driver()
-			actor, calls := keeping(t, d, there, c.actor, nil)
-			if c.drops {
-				d.release(actor.object(0))
-				d.silence()
-			}
-			there.cut()
-			here.alone()
-			d.get(calls[0].object(0))
-			r := expect[*mobulav1.Result](d)
-			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST || !strings.Contains(e.GetHint(), c.hint) {
-				t.Errorf("%v", e)
-			}
 			d.goodbye()
 			here.quiescent()
 			there.quiescent()

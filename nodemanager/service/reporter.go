@@ -27,6 +27,7 @@ type activityReporter struct {
 	usage     *usageSampler
 	envs      *envBuilder
 	actors    *actorTable
+	router    *callRouter
 	spillback *spillback
 	groups    *placementGroups
 	explainer *explainer

@@ -52,6 +52,7 @@ func (rp *activityReporter) Waiting(ctx context.Context, only *id.Job) ([]statea
 				rp.addCalls(a, add)
 			}
 		}, nil),
+		scan(ctx, rp.loop, rp.router.records, rowPiece, func(a *actor) { rp.addCalls(a, add) }, nil),
 		scan(ctx, rp.loop, rp.groups.values(), rowPiece, func(p *placementGroup) { rp.addPendingGroup(p, add) }, nil),
 	)
 	return found, deadlocks, err
@@ -177,7 +178,7 @@ func describeMissing(t *task) string {
 // addCalls adds the calls that wait for an actor, on this node or in the actor's worker. The first of them gives the reason for all.
 func (rp *activityReporter) addCalls(a *actor, add func(stateapi.Waiting)) {
 	count, first := a.Waiting(), a.FirstWaiting()
-	if behind := a.InFlight()[len(a.Running()):]; len(behind) > 0 && linkBehind(behind[0].Executor()) == nil { // A peer reports the calls that it has.
+	if behind := a.callsBehind(); len(behind) > 0 {
 		count, first = count+len(behind), behind[0]
 	}
 	if first == nil {
@@ -195,10 +196,22 @@ func (rp *activityReporter) addCalls(a *actor, add func(stateapi.Waiting)) {
 	add(x)
 }
 
+// callsBehind returns the calls that have left an actor's queue and still wait on this node: in the actor's worker, or because they have
+// come back from a peer. A peer reports the calls that it has.
+func (a *actor) callsBehind() []*lifecycle.Task {
+	if x := a.Executor(); x != nil && linkBehind(x) == nil {
+		return a.InFlight()[len(a.Running()):]
+	}
+	return slices.DeleteFunc(slices.Clone(a.InFlight()), func(t *lifecycle.Task) bool { return t.Executor() != nil || t.Done() })
+}
+
+// beingLookedFor describes an actor to which this node has no route.
+const beingLookedFor = "is on another node that is being looked for"
+
 // describeStart says how far the start of an actor that is not alive has come.
 func describeStart(a *actor) string {
 	if a.Remote() {
-		return "is on another node, which is being looked for"
+		return beingLookedFor
 	}
 	switch t := taskBehind(a.CreationTask()); {
 	case t.forwardedTo() != nil:

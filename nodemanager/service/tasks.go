@@ -389,7 +389,7 @@ func (ts *taskTable) onFailed(t *task, e lifecycle.Effect) {
 	if why == nil {
 		why = t.argFailedError()
 	}
-	encoded := ts.encodeError(t, withMissingDirectory(t, why))
+	encoded := ts.encodeError(t, withMissingDirectory(t, withUsedRetries(t, why)))
 	for o := range t.results {
 		if !ts.remote.returnResult(t, o, encoded) {
 			ts.objects.resolve(o, failedValue(encoded))

@@ -109,7 +109,7 @@ func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		s.Kind = lifecycle.Creation
 		s.Class = lifecycle.Class{
-			Restarts: o.GetMaxRestarts(), RestartsExplicit: o.MaxRestarts != nil, CallRetries: o.GetMaxTaskRetries(), OutOfOrder: o.GetAllowOutOfOrderExecution(),
+			Restarts: o.GetMaxRestarts(), CallRetries: o.GetMaxTaskRetries(), OutOfOrder: o.GetAllowOutOfOrderExecution(),
 			Detached: o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
 			Limited:  o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0, PendingMax: o.GetMaxPendingCalls(), Capacity: t.capacity(),
 		}

@@ -73,6 +73,7 @@ func (wt *workerTable) start(sw *scheduler.Worker) {
 	wt.loop.goBackground(func() {
 		var p process
 		if err == nil {
+			j.workers.checkDriverDir()
 			p, err = wt.launch(spec)
 		}
 		wt.loop.locked(func() {

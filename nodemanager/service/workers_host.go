@@ -2,13 +2,9 @@ package service
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"strings"
-
-	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/interpreter"
@@ -90,22 +86,3 @@ func (o *ownerlessActor) checkInterpreter(ctx context.Context, start interpreter
 	}
 	return err
 }
-
-// withMissingDirectory adds the likely cause to the error of an actor's restart, if the directory of the actor's driver is gone.
-func withMissingDirectory(t *task, e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
-	a, dir := t.actor(), t.tmpl.job.workers.driverDir
-	if a == nil || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || a.Incarnation() <= 1 || dir == "" || t.Stopped() != nil ||
-		strings.HasPrefix(e.GetHint(), missingDirectoryHint) {
-		return e
-	}
-	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		return e
-	}
-	e = proto.CloneOf(e)
-	e.Message = "the directory " + dir + " is missing: " + e.GetMessage() // The record of a dead actor has no hint.
-	e.Hint = missingDirectoryHint + dir + ", from which the actor was created. If the actor needs files from there, create it again from the " +
-		"current release, and keep a release's directory while its actors live"
-	return e
-}
-
-const missingDirectoryHint = "the actor could not restart, and its node does not have the directory "

@@ -9,7 +9,9 @@ import pytest
 
 import mobula
 from mobula import exceptions
+from mobula._gen import session_pb2
 from mobula._gen import value_pb2 as pb
+from mobula._session.process import session
 from mobula._values import errors
 
 ACTOR, OBJECT = "ab" * 16, "cd" * 20
@@ -123,3 +125,18 @@ def test_an_unknown_reason_leaves_the_class_to_the_kind() -> None:
     e = errors.from_error_value(pb.ErrorValue(kind=pb.ERROR_KIND_ACTOR_DIED, reason=unknown, actor_class="m.A", message="a new way to die"))
     assert type(e) is exceptions.ActorDiedError
     assert "a new way to die" in str(e)
+
+
+@pytest.mark.usefixtures("node")
+def test_only_an_unknown_request_is_ignored_when_an_orphan_must_give_way(monkeypatch: pytest.MonkeyPatch) -> None:
+    queries = session().queries
+    ask, refusal = queries.ask, pb.ErrorValue(kind=pb.ERROR_KIND_QUEUE_FULL, message="too many queries wait")
+
+    def refuse(query: session_pb2.Query, **options: Any) -> session_pb2.Reply:
+        return session_pb2.Reply(error=refusal) if query.state.method == "ReplaceOrphan1" else ask(query, **options)
+
+    monkeypatch.setattr(type(queries), "ask", lambda _, query, **options: refuse(query, **options))
+    with pytest.raises(exceptions.RayError, match="too many queries wait"):
+        Victim.options(name="successor").remote()
+    refusal.kind = pb.ERROR_KIND_INVALID_ARGUMENT  # as from a node of an earlier version
+    mobula.get(Victim.options(name="successor").remote().ping.remote())

@@ -230,10 +230,10 @@ def _replace_orphan(name: str, namespace: str | None) -> None:
     from mobula._values import errors
 
     def refused(e: value_pb2.ErrorValue) -> BaseException:
-        return errors.from_error_value(e) if e.kind == value_pb2.ERROR_KIND_UNAVAILABLE else NotImplementedError(e.message)
+        return NotImplementedError(e.message) if e.kind == value_pb2.ERROR_KIND_INVALID_ARGUMENT else errors.from_error_value(e)
 
     request = session_pb2.GetActor(name=name, namespace=namespace or "").SerializeToString()
-    with contextlib.suppress(NotImplementedError):  # A node of an earlier version does not know the request.
+    with contextlib.suppress(NotImplementedError):  # A node of an earlier version refuses the request as invalid.
         ask(state=session_pb2.StateCall(method="ReplaceOrphan1", request=request), refused=refused, s=session())
 
 
