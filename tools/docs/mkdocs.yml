@@ -27,6 +27,7 @@ extra:
     tests/bench/results/scaling.md: benchmarks/scaling.md
     tests/bench/results/simulation.md: benchmarks/simulation.md
     tests/bench/results/latency.md: benchmarks/latency.md
+    tests/bench/results/handles.md: benchmarks/handles.md
     tests/bench/results/transfers.md: benchmarks/transfers.md
     tests/bench/results/sharing.md: benchmarks/sharing.md
     tests/bench/results/remote.md: benchmarks/remote.md
@@ -214,6 +215,7 @@ nav:
           - benchmarks/scaling.md
           - benchmarks/simulation.md
           - benchmarks/latency.md
+          - benchmarks/handles.md
           - benchmarks/transfers.md
           - benchmarks/sharing.md
           - benchmarks/remote.md
