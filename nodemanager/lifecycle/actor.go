@@ -83,6 +83,7 @@ type Actor struct {
 	diedAt            int64
 	remoteOwner       *RemoteOwner
 	unreachable       bool // no handle to the actor remains
+	killPending       bool // see ExpectKill
 	livesRemotely     bool // see LivesRemotely
 	nameDecided       bool // the claim on the actor's name has been answered
 	outlivesDriver    bool // the actor is detached, or descends from a detached actor
@@ -213,6 +214,10 @@ func (l *Machine) Unreachable(a *Actor, now int64) {
 	}
 }
 
+// ExpectKill records that a final kill is on its way to the actor's host. If the host is lost before it confirms the kill, the actor does
+// not restart.
+func (a *Actor) ExpectKill() { a.killPending = true }
+
 // KillActor kills the actor's current incarnation. If restart is set and the actor has restarts left, it restarts. Otherwise it dies
 // permanently.
 func (l *Machine) KillActor(a *Actor, death *mobulav1.ErrorValue, restart bool, now int64) {
@@ -284,6 +289,10 @@ func (l *Machine) crashed(a *Actor, cause *mobulav1.ErrorValue) {
 		return
 	}
 	a.state, a.executor = Restarting, nil
+	if a.killPending {
+		l.TerminateActor(a, a.Record.Identity().Killed(), false, l.now)
+		return
+	}
 	if a.restarts == 0 || a.unreachable {
 		l.TerminateActor(a, a.diedOf(cause), false, l.now)
 		return

@@ -137,7 +137,12 @@ func (a *actor) Identity() errorreason.Actor {
 func (a *actor) leaveDeathToPeer() { a.deathRecordedByPeer = true }
 
 // noteKill notes a client's request to kill the actor. Only a request that forbids a restart counts.
-func (a *actor) noteKill(allowRestart bool) { a.killed = a.killed || !allowRestart }
+func (a *actor) noteKill(allowRestart bool) {
+	if !allowRestart {
+		a.killed = true
+		a.ExpectKill()
+	}
+}
 
 // noteHostLost notes whether the peer of a closed link, which hosted the actor, was drained or shut down.
 func (a *actor) noteHostLost(l *link) { a.hostLoss.drained = l.Spares(&a.Actor) }

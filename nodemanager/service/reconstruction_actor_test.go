@@ -104,3 +104,20 @@ func TestOnlyCallsThatAreReconstructedTogetherWaitForEachOtherOnTheActorsNode(t 
 		t.Errorf("the callers are %d, %d and %d, and the original caller is %d", first, together, later, own)
 	}
 }
+
+func TestAKilledActorDoesNotRestartIfItsHostIsLostBeforeTheKillArrives(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere)
+	d := here.driver()
+	actor, _ := keeping(t, d, there, []func(*mobulav1.Template){restarts(1)}, nil)
+	there.locked(func(*Node) {
+		d.send(&mobulav1.KillActor{ActorId: actor.id[:], NoRestart: true})
+		d.silence()
+		here.cut()
+		here.alone()
+	})
+	later := d.submit(d.template(aMethod), on(actor))
+	if e := d.failure(later, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); e.GetReason() != mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED {
+		t.Errorf("the call fails with %v", e)
+	}
+}
