@@ -84,7 +84,7 @@ func (nr *nameReclaimer) replaceElsewhere(j *job, holder id.Actor) (replaced boo
 		if err != nil || node == nr.id {
 			continue
 		}
-		l, err := nr.peers.linkTo(ctx, j, node)
+		l, err := nr.peers.linkForCalls(ctx, j, node, nil)
 		if err != nil {
 			return false
 		}

@@ -86,7 +86,8 @@ func (pl *peerLinks) linkTo(ctx context.Context, j *job, node id.Node) (*link, e
 	return l.await(ctx)
 }
 
-// linkForCalls is linkTo for a link that carries calls. It needs the control plane only if the job has no link and address is nil.
+// linkForCalls is linkTo for a link that carries calls or queries. A draining node accepts it. It needs the control plane only if the job
+// has no link and address is nil.
 func (pl *peerLinks) linkForCalls(ctx context.Context, j *job, node id.Node, address *string) (*link, error) {
 	var l *link
 	pl.loop.locked(func() {
@@ -122,10 +123,14 @@ func (l *link) await(ctx context.Context) (*link, error) {
 
 // askGroupOwner sends a query to the owner of a group. If the owner is dead, the reply stays empty, because a dead node has no groups.
 func (pl *peerLinks) askGroupOwner(ctx context.Context, j *job, node id.Node, q *mobulav1.Query, r *mobulav1.Reply) error {
-	l, err := pl.linkTo(ctx, j, node)
+	record, err := pl.liveNode(ctx, node)
 	if _, gone := errors.AsType[*noNodeError](err); gone {
 		return nil
 	} else if err != nil {
+		return err
+	}
+	l, err := pl.linkForCalls(ctx, j, node, &record.Address)
+	if err != nil {
 		return err
 	}
 	answer, err := pl.ask(ctx, l, q)
