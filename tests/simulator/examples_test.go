@@ -34,7 +34,8 @@ func saveExample(t *testing.T, dir string, s *scenario.Scenario, v Violation) {
 	encoded = zeroField.ReplaceAll(zeroField.ReplaceAll(encoded, []byte("$3")), []byte("$3"))
 	path := filepath.Join(dir, regexp.MustCompile(`\W+`).ReplaceAllString(name, "-")+".json")
 	if err := os.WriteFile(path, append(encoded, '\n'), 0o600); err != nil {
-		t.Fatal(err)
+		t.Errorf("save the shrunk scenario: %v", err) // The caller still prints its report.
+		return
 	}
 	fmt.Println("The shrunk scenario is saved in", path)
 }

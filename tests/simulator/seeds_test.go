@@ -5,6 +5,10 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -24,8 +28,62 @@ var (
 	save      = flag.String("save", "", "the directory in which to save the shrunk scenarios as examples")
 )
 
-// shrinkAttempts takes about half a minute at worst.
-const shrinkAttempts = 1000
+const (
+	// shrinkAttempts takes about half a minute at worst.
+	shrinkAttempts = 1000
+	// seedsMax limits the outcomes that a run keeps in memory. One process needs about six hours for them.
+	seedsMax = 1_000_000
+	// processesPerCPU limits the children. Each of them keeps a CPU busy, and one that waits too long for its turn would reach runLimit.
+	processesPerCPU = 4
+)
+
+// checkSettings returns an error that names the variable of `make cluster-simulation` whose value cannot be used. It creates the folder saveIn.
+func checkSettings(seeds, processes, detail int, saveIn string) error {
+	switch processesMax := processesPerCPU * runtime.NumCPU(); {
+	case seeds < 1 || seeds > seedsMax:
+		return fmt.Errorf("SEEDS is %d, but must be from 1 to %d: for more seeds, run several ranges with SEED", seeds, seedsMax)
+	case processes < 1 || processes > processesMax:
+		return fmt.Errorf("PROCESSES is %d, but must be from 1 to %d on this machine, which has %d CPUs", processes, processesMax, runtime.NumCPU())
+	case detail < int(Silent) || detail > int(Everything):
+		return fmt.Errorf("DETAIL is %d, but must be from %d to %d", detail, Silent, Everything)
+	case saveIn != "":
+		if err := os.MkdirAll(saveIn, 0o750); err != nil {
+			return fmt.Errorf("SAVE must name a folder: %w", err)
+		}
+	}
+	return nil
+}
+
+func TestUnusableSettingsAreRefusedByName(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name                     string
+		seeds, processes, detail int
+		saveIn                   string
+	}{
+		{"SEEDS", 0, 1, 1, ""},
+		{"SEEDS", math.MaxInt, 1, 1, ""},
+		{"PROCESSES", 1, 0, 1, ""},
+		{"PROCESSES", 1, math.MaxInt, 1, ""},
+		{"DETAIL", 1, 1, 4, ""},
+		{"SAVE", 1, 1, 1, filepath.Join(os.DevNull, "below")},
+	} {
+		if err := checkSettings(c.seeds, c.processes, c.detail, c.saveIn); err == nil || !strings.HasPrefix(err.Error(), c.name+" ") {
+			t.Errorf("%+v: got %v, want an error that starts with the name", c, err)
+		}
+	}
+}
+
+func TestAMissingFolderForExamplesIsCreated(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "new", "examples")
+	if err := checkSettings(1, 1, 1, dir); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(dir); err != nil {
+		t.Error(err)
+	}
+}
 
 // title is what a violation is counted under.
 func title(v Violation) string {
@@ -66,8 +124,8 @@ type summary struct {
 }
 
 func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of seeds.
-	if *seeds < 1 || *processes < 1 || *detail < int(Silent) || *detail > int(Everything) {
-		t.Fatal("SEEDS and PROCESSES must be at least 1, and DETAIL must be from 0 to 3")
+	if err := checkSettings(*seeds, *processes, *detail, *save); err != nil {
+		t.Fatal(err)
 	}
 	reporter, outcomes, began := newRunner(t), make([]Outcome, *seeds), time.Now()
 	var running sync.WaitGroup

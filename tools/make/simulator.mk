@@ -9,7 +9,7 @@ PROCESSES ?= 1
 # The detail of a trace, from 1 to 3, and a text that selects the failures to print.
 DETAIL ?= 1
 EXPLAIN ?=
-# The directory in which the shrunk scenarios are saved.
+# The directory in which the shrunk scenarios are saved. It is created if it is missing.
 SAVE ?=
 export EXPLAIN SAVE
 
@@ -24,7 +24,8 @@ simulator-build:
 
 .PHONY: cluster-simulation
 cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [SEED=1] [SEEDS=1000] [PROCESSES=1] [DETAIL=1] [EXPLAIN=TEXT] [SAVE=DIR].
-	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed $(SIMULATOR_SEED) -seeds $(call SIMULATOR_SEEDS,1000) -processes $(PROCESSES) -detail $(DETAIL) -explain "$$EXPLAIN" -save "$$SAVE"
+	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed='$(SIMULATOR_SEED)' -seeds='$(call SIMULATOR_SEEDS,1000)' -processes='$(PROCESSES)' -detail='$(DETAIL)' \
+	  -explain "$$EXPLAIN" -save "$$SAVE"
 
 .PHONY: cluster-simulation-test
 cluster-simulation-test: simulator-build .bin/gotestsum.built ## Run the simulator's fixed seeds and its tests, and replay 1,000 seeds.
