@@ -12,6 +12,8 @@ TYPE_SEEDS ?= 20
 PROGRAM_SEED ?= 1
 PROGRAM_SEEDS ?= 100
 PROGRAM_FLAGS ?=
+# How long `make search-test` keeps its service under load.
+LOAD_SECONDS ?= 600
 # The releases before PREVIOUS, whose clusters `make upgrade-test` upgrades. Commit 3cc0805 has only standalone nodes.
 UPGRADE_FROM ?= 688c983 70f1692
 
@@ -199,8 +201,8 @@ soak-test: python ## Check what thousands of rounds of mixed work leave behind.
 	@$(call pytest-in,.venv,MOBULA_SOAK=2000) tests/endurance/test_soak.py
 
 .PHONY: search-test
-search-test: search-example ## Keep examples/search under load while each node is drained, killed and restarted. LOAD_SECONDS is 600 by default.
-	@$(call pytest-in,.venv-libraries,MOBULA_LOAD_SECONDS=$(or $(LOAD_SECONDS),600)) -s -m slow tests/search_service
+search-test: search-example ## Keep examples/search under load while each node is drained, killed and restarted. LOAD_SECONDS says for how long.
+	@$(call pytest-in,.venv-libraries,MOBULA_LOAD_SECONDS=$(LOAD_SECONDS)) -s -m slow tests/search_service
 
 .PHONY: hypothesis-test
 hypothesis-test: python ## Run the property tests of the Python client with new random examples.

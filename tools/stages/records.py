@@ -14,6 +14,8 @@ from reports import Case
 from summary import Result
 
 _SETTING = re.compile(r"^(\w+) \?=", re.MULTILINE)
+# With these variables, pytest and rapid can run fewer tests or examples.
+_SETTINGS_OF_TOOLS = {"PYTEST_ADDOPTS", "RAPID_CHECKS"}
 _HARMLESS_SETTINGS = {"MOBULA_TEST_REPORTS", "TEST_JOBS"}
 
 
@@ -39,7 +41,7 @@ class Records:
             raise NotRecordableError("the checkout differs from its commit")
         # make exports the variables of its command line, so the environment has them too.
         makefiles = "".join(file.read_text() for file in map(Path, ("tools/make/slow.mk", "tools/make/test.mk")) if file.exists())
-        if settings := sorted((os.environ.keys() & _SETTING.findall(makefiles)) - _HARMLESS_SETTINGS):
+        if settings := sorted((os.environ.keys() & {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS}) - _HARMLESS_SETTINGS):
             raise NotRecordableError(f"{settings[0]} is set")
         return cls(commit)
 

@@ -150,8 +150,12 @@ def _options() -> argparse.Namespace:
     options = parser.parse_args()
     if bool(options.test) == bool(options.since) or (options.since and options.run):
         parser.error("give either TEST, or SINCE without RUN")
-    if options.test and not Path(options.test.partition("::")[0]).exists():
+    path = Path(options.test.partition("::")[0])
+    if options.test and not path.exists():
         parser.error(f"{options.test} does not exist")
+    if path.is_file() and path.suffix not in (".py", ".ts"):
+        advice = f"give its package, as in TEST={path.parent}, and choose tests with RUN" if path.suffix == ".go" else "give a Go package instead"
+        parser.error(f"{path} is not a file of Python or TypeScript tests: {advice}")
     if options.minutes is None:
         options.minutes = _MINUTES_FOR_ADDED_TESTS if options.since else math.inf
     if options.count < 1 or not options.minutes > 0:

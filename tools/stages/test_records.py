@@ -62,8 +62,10 @@ def test_a_change_during_a_stage_is_not_recorded(ran):
     assert run("--results", "HEAD") == {"first": "passed", "second": "not run"}
 
 
-def test_a_run_with_other_settings_is_not_recorded(ran, monkeypatch):
-    monkeypatch.setenv("SEEDS", "1")
+@pytest.mark.parametrize("variable", ["SEEDS", "LOAD_SECONDS", "PYTEST_ADDOPTS"])
+def test_a_run_with_other_settings_is_not_recorded(ran, monkeypatch, variable):
+    commit({"tools/make/slow.mk": (ROOT / "tools/make/slow.mk").read_text()})
+    monkeypatch.setenv(variable, "1")
     assert run("slow") == BOTH
     assert run("--results", "HEAD") == dict.fromkeys(BOTH, "not run")
 

@@ -91,11 +91,32 @@ def test_every_rule_names_a_stage_and_existing_paths(rules, tracked):
 
 
 @pytest.mark.parametrize(
+    ("package", "names"),
+    [
+        ("controlplane/replica", ["simulation-1"]),
+        ("tests/deploy", ["deploy-test"]),
+        ("tests/integration", ["remote-test-go"]),
+        ("tests/languages", ["types-test", "random-types", "collector-test"]),
+        ("tests/manyjobs", ["many-jobs"]),
+        ("tests/simulator", ["cluster-simulation-test", "cluster-simulation-long"]),
+    ],
+)
+def test_the_stage_of_a_go_package_depends_on_all_that_its_tests_import(rules, package, names):
+    command = ["go", "list", "-test", "-deps", "-f", "{{if and .Module .Module.Main}}{{.Dir}}{{end}}", f"./{package}"]
+    folders = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    paths = {f"{Path(folder).resolve().relative_to(ROOT.resolve())}/file.go" for folder in folders}
+    stages = plan.select(ROOT / ".ci/stages.toml", names)
+    assert paths
+    assert [(each.stage.name, path) for path in sorted(paths) for each in rules.decide(stages, [path]) if not each.runs] == []
+
+
+@pytest.mark.parametrize(
     ("path", "runs", "left_out"),
     [
         ("nodemanager/service/node.go", {"test", "race-test", "libraries-test", "lint", "kubernetes-test"}, {"dashboard-lint", "simulation-1"}),
         ("controlplane/replica/replica_test.go", {"test", "race-test", "lint", "simulation-1"}, {"libraries-test", "python-lint"}),
         ("clients/python/tests/libraries/rl/test_it.py", {"libraries-test", "python-lint", "libraries-long-rl"}, {"race-test", "slurm-test"}),
+        ("README.md", {"types-test", "results-test", "package-test"}, {"lint", "demo"}),
         ("docs/adr/0001.md", {"docs", "tools-test"}, {"race-test", "libraries-test", "lint", "fuzz-1"}),
     ],
 )

@@ -96,3 +96,9 @@ def test_the_load_lasts_as_long_as_its_block():
     with stress._load(2):
         assert [child.name() for child in psutil.Process().children()] == ["sh", "sh"]
     assert psutil.Process().children() == []
+
+
+@pytest.mark.parametrize(("file", "advice"), [("it/it_test.go", "TEST=it,"), ("go.mod", "give a Go package")])
+def test_a_file_that_cannot_be_run_is_refused(file, advice):
+    done = repeat("--test", file)
+    assert done.returncode == 2 and advice in done.stderr
