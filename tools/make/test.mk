@@ -18,13 +18,18 @@ LONG := MOBULA_TEST_LONG=1
 WITH_BINARY = MOBULA_BINARY="$(CURDIR)/bin/mobula"
 # Programs that the tests build link twice as fast without debug information.
 FAST_LINK = GOFLAGS="$(GOFLAGS) -ldflags=-w"
+# With this flag, Go links a program only if it has changed. The last argument is the size of the cache in MiB.
+CACHED_LINK = "-toolexec='$(CURDIR)/tools/cached-link.sh' '$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/mobula-build/links' 4096"
+# The tests of these suites build the same programs in every run.
+go-test python-test: FAST_LINK = GOFLAGS="$(GOFLAGS) -ldflags=-w $(subst ",\",$(CACHED_LINK))"
 # Several suites run at the same time, so each line of their output starts with the name of its suite: `COMMAND $(call label,NAME)`.
 label = 2>&1 | while IFS= read -r line || [[ -n $$line ]]; do printf '%-10s | %s\n' '$(1)' "$$line"; done
 
 PYTEST = -m pytest -q $(if $(MOBULA_TEST_REPORTS),--junitxml=$(REPORT))
 PARALLEL = -n $(TEST_JOBS) --dist loadfile
 # pytest-in runs the tests of the Python client in the environment $(1), with the variables $(2).
-pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) $(2) ../../$(1)/bin/python $(PYTEST)
+# Hypothesis takes seconds to compute its tables of characters, so they stay in the environment, which .ci/run keeps.
+pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) HYPOTHESIS_STORAGE_DIRECTORY="$(CURDIR)/$(1)/.hypothesis" $(2) ../../$(1)/bin/python $(PYTEST)
 CORE_ONLY := --ignore tests/libraries --ignore tests/installed
 SHORT_CORE := -m 'not slow and not check' $(CORE_ONLY)
 
@@ -35,7 +40,7 @@ NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" J
 # faster without inlining and debug information.
 GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(FAST_LINK) \
   gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --junitfile $(REPORT) -- \
-  -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
+  $(CACHED_LINK) -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
 GO_LONG_TEST = $(LONG) $(GO_TEST)
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
 go-test tools-test race-test types-test stress: export GO_BUILD = go build
@@ -56,7 +61,7 @@ SEQUENTIAL := /($(SEQUENTIAL)|nodemanager/(errorreason|lifecycle|location|owners
 RACE_ONLY := services|tests/(framework|integration|replay)|agent/(failover|fault|raynode|transport)|nodemanager/(artifact|oom|stateapi|workerpool)
 RACE_ONLY := /mobula/($(RACE_ONLY)|internal/(interpreter|logdir|raytoken|registry|stacks|takeover|telemetry|tlsbatch|workdir))(/|$$)
 # Tests that compute for seconds under the race detector. `make test` runs them without it, and go-long-* with it.
-COMPUTING_TESTS := TestSimulation|TestHistoryOfStaleReadsIsRefused|TestWhatIsReadBelongsToTheReader|TestLargePlacementGroupsWorkOrFailAtOnce
+COMPUTING_TESTS := TestSimulation|TestHistoryOfStaleReadsIsRefused|TestWhatIsReadBelongsToTheReader
 # The tests of tests/integration that `make test` runs too: those of tasks, actors and streams.
 BASIC_TESTS = $(shell grep -hoE '^func Test\w+' $(patsubst %,tests/integration/%_test.go,task actor stream) | cut -c 6- | paste -sd '|' -)
 # The tests of tests/languages that generate stubs and run type checkers.
@@ -68,7 +73,7 @@ PACKAGES = go list $(PKG) | awk '$$0 ~ "$(SLOWEST)" { print; next } { rest = res
 .PHONY: unit
 unit: ## Run the quick Go tests of PKG. It installs nothing.
 	@echo "==> go test"
-	@$(ALONE) go test -timeout 5m $(PKG)
+	@$(ALONE) go test $(CACHED_LINK) -timeout 5m $(PKG)
 
 .PHONY: stress
 stress: python typescript ## Repeat tests under CPU load: TEST=PATH [RUN=PATTERN], or SINCE=COMMIT for the new tests. COUNT and MINUTES limit it.
@@ -104,7 +109,7 @@ python-test: python typescript ## Run the quick tests of the Python client.
 # The tests of the TypeScript client call this Go program.
 .PHONY: go-actors
 go-actors: build
-	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
+	@go build $(CACHED_LINK) -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
 
 .PHONY: typescript-test
 typescript-test: python typescript go-actors ## Run the quick tests of the TypeScript client, against a node with Python and Go workers.
