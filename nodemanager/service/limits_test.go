@@ -8,6 +8,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 func TestTheWorkerLimitGrowsWithTheMachine(t *testing.T) {
@@ -42,6 +43,7 @@ func TestUnusedDemandsNamesAndClassesAreFreed(t *testing.T) {
 
 func TestLargePlacementGroupsWorkOrFailAtOnce(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it creates groups with thousands of bundles")
 	d := open(t, func(c *Config) { c.Resources.CPUs = 1e6 * unit }).driver()
 	cpus := slices.Repeat([]int64{1}, bundlesMax)
 	for i := range byte(6) {

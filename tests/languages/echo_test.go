@@ -3,10 +3,13 @@ package languages
 import (
 	"path/filepath"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 func TestEchoPrintsTheSameInEveryLanguage(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it builds an example in several languages")
 	_, env, python := setUp(t)
 	dir := example(t, "echo")
 	if err := build(filepath.Join(dir, "program"), "../../examples/echo"); err != nil {

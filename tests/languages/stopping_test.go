@@ -3,6 +3,8 @@ package languages
 import (
 	"strings"
 	"testing"
+
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // Each driver stops an endless stream of every kind of producer in every way that its language has, with and without backpressure. A producer creates
@@ -21,6 +23,9 @@ func TestEachLanguageStopsEach(t *testing.T) { //nolint:tparallel // the drivers
 		{driver{"typescript", []string{"node", "stop.js"}}, 4},
 	} {
 		t.Run("from "+caller.name, func(t *testing.T) {
+			if caller.name != "go" {
+				long.Test(t, "each driver starts workers of three languages")
+			}
 			out := run(t, dir, env, caller.command...)
 			if got, want := strings.Count(out, " ok\n"), 2*producers*caller.ways+languages; got != want {
 				t.Errorf("%d of %d cases have passed:\n%s", got, want, out)

@@ -16,6 +16,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // groupOp makes a placement group with the one name, removes one, or finds which has the name.
@@ -94,7 +95,8 @@ func TestHistoryOfPlacementGroupsIsLinearizable(t *testing.T) {
 	servers := startServers(t, 3, "--shards=2")
 	members := []*node{servers[0].joiner("--cpus=1").start(), servers[0].joiner("--cpus=1").start()}
 	leader, began := healthy(servers...), time.Now()
-	const clients, steps = 4, 300
+	const clients = 4
+	steps := long.Size(120, 300)
 	done := make(chan porcupine.Operation)
 	var running sync.WaitGroup
 	for client := range clients {

@@ -81,6 +81,7 @@ func TestDirectoriesThatDoNotFitAreRefused(t *testing.T) {
 
 func TestServerWithAnOldCopyOfItsDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it starts three servers, and TestDirectoriesThatDoNotFitAreRefused has an outdated directory too")
 	all := startServers(t, 3)
 	ctx, last := all[0].open(), all[2]
 	last.Kill()

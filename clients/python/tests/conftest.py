@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 _TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
 _LONGEST = (
-    "crosslanguage/test_crosslanguage", "workers/test_runtime_env", "conformance/test_cluster", "cluster/test_cluster_ownership_transfer",
-    "objects/test_spilling", "observability/test_tracing", "calls/test_detached_values", "interactive/test_interactive_interrupts",
-    "interactive/test_interactive_programs", "session/test_fast", "dropin/test_dropin",
+    "cluster/test_reclaiming", "crosslanguage/test_crosslanguage", "cluster/test_cluster_groups", "conformance/test_cluster",
+    "cluster/test_cluster_sharing", "workers/test_runtime_env", "objects/test_spilling", "submissions/test_submissions",
+    "submissions/test_submissions_recovery", "cluster/test_cluster_ownership_transfer", "calls/test_detached_values", "dropin/test_dropin",
 )  # fmt: skip
 _WARM = {"asyncio", "joblib", "mobula.util.collective", "mobula.util.state", "numpy"}
 _WARM_IN_LIBRARIES = {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import * as mobula from "../src/index.js";
 import { testNode } from "./cluster.js";
-import { eventually, size } from "./framework.js";
+import { eventually, long, size } from "./framework.js";
 import * as remote from "./remote.js";
 
 const MB = size(2, 8); // the size of one value
@@ -29,7 +29,7 @@ test("large values are arguments, results, items and puts, and go when nobody ne
   await mobula.shutdown();
 });
 
-test("calls to an actor keep their order behind a large argument", async () => {
+test("calls to an actor keep their order behind a large argument", long("it starts a node and workers of its own"), async () => {
   await testNode();
   const account = remote.RemoteAccount.remote("Ann");
   const large = account.deposit.remote(new Uint8Array(5_000_000) as never);

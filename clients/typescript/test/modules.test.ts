@@ -31,9 +31,12 @@ test("a module may define its functions after init, and workers do not repeat it
   assert.equal(await sh("node main.mjs"), "[ 'a!', 1 ]\ntrue\ntrue\nab\n");
 });
 
-test("a module whose functions come before init stops there in workers, and they see the program's arguments", async (t) => {
-  const { sh } = project(t, {
-    "main.mjs": `${IMPORT}
+test(
+  "a module whose functions come before init stops there in workers, and they see the program's arguments",
+  long("it starts a program with a node and workers"),
+  async (t) => {
+    const { sh } = project(t, {
+      "main.mjs": `${IMPORT}
       import { appendFileSync, readFileSync } from "node:fs";
       import { fileURLToPath } from "node:url";
       import { parseArgs } from "node:util";
@@ -43,9 +46,10 @@ test("a module whose functions come before init stops there in workers, and they
       ${INIT}
       appendFileSync("notes", "after");
       console.log(await mobula.get(settings.remote()), readFileSync("notes", "utf8"));`,
-  });
-  assert.equal(await sh("node main.mjs --rate 3 -e 'a b'"), "3,true,a b main after\n");
-});
+    });
+    assert.equal(await sh("node main.mjs --rate 3 -e 'a b'"), "3,true,a b main after\n");
+  },
+);
 
 test("functions that a helper registers belong to the modules that call it", long("it starts a program with a node and workers"), async (t) => {
   const { sh } = project(t, {

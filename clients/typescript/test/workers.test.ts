@@ -6,7 +6,7 @@ import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
 import { lives, testNode } from "./cluster.js";
-import { eventually } from "./framework.js";
+import { eventually, long, size } from "./framework.js";
 import * as remote from "./remote.js";
 
 const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
@@ -36,10 +36,11 @@ test("a function that is exported only is called by its module", async () => {
 
 test("tasks call each other, and release their CPUs while they wait", async () => {
   assert.equal(await mobula.get(remote.sumOfSquares.remote(10)), 285);
-  assert.equal(await mobula.get(remote.depth.remote(5), { timeoutMs: 60_000 }), 5);
+  const depth = size(2, 5); // Two waiting tasks would hold both CPUs.
+  assert.equal(await mobula.get(remote.depth.remote(depth), { timeoutMs: 60_000 }), depth);
 });
 
-test("tasks without retries fail only by their own fault", async () => {
+test("tasks without retries fail only by their own fault", long("it runs 1,000 tasks, and replaces three workers"), async () => {
   const path = join(directory, "runs");
   const [stuck, crashing] = [900, [300, 600]];
   const note = remote.note.options({ maxRetries: 0 });

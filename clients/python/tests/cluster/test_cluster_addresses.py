@@ -55,6 +55,7 @@ def test_init_returns_that_address(cluster: tuple[Node, Node]) -> None:
     assert mobula.init(ignore_reinit_error=True)["address"] == cluster[0].join_arguments()[1]
 
 
+@pytest.mark.extended
 def test_a_remote_driver_has_that_address_too(cluster: tuple[Node, Node]) -> None:
     head, _ = cluster
     env = os.environ | {"MOBULA_ADDRESS": head.url.replace("http", "mobula"), "RAY_AUTH_TOKEN": head.token}

@@ -100,7 +100,7 @@ def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster
     eventually(lambda: not any(map(alive, children + grandchildren)))
 
 
-@pytest.mark.quick_cases("third")
+@pytest.mark.extended
 @pytest.mark.parametrize("node", ["head", "third"])
 @pytest.mark.short_lease
 def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node):

@@ -98,6 +98,7 @@ def test_one_of_two_results_was_read(lose):
     assert get(far.remote(lambda a, b: a[:1] + b[:1], first, second)) == b"ab"
 
 
+@pytest.mark.extended
 def test_one_of_two_results_is_short(lose):
     both = far.remote(lambda: made(far.options(num_returns=2).remote(lambda: (1, b"b" * LARGE))))
     made([both])
@@ -106,6 +107,7 @@ def test_one_of_two_results_is_short(lose):
     assert get(get(both)[0]) == 1
 
 
+@pytest.mark.extended
 def test_a_result_that_only_its_node_could_make_has_an_error(lose):
     node = get(far.remote(lambda: mobula.get_runtime_context().get_node_id()))
     refs = made([far.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(bytes, LARGE)])
@@ -137,6 +139,7 @@ def test_an_actor_outlives_its_owner_with_its_name(lose, graceful):
     assert [a.state for a in state.list_actors(raise_on_missing_output=False) if a.name == name] == ["ALIVE"]
 
 
+@pytest.mark.extended
 def test_an_actor_is_found_by_its_name_while_it_is_taken_over(lose):
     handles = [get(far.remote(lambda: Keeper.options(name="sought", **FAR, **RESTARTABLE).remote("a")))]
     assert get(handles[0].times.remote(1)) == "a"

@@ -34,6 +34,7 @@ def waiting(head: Node) -> str:
         return answer.read().decode()
 
 
+@pytest.mark.extended
 def test_every_kind_of_work_starts_beside_the_backlog_of_another_job(binary: str) -> None:
     with cluster_of(binary, 0, 2, 2) as (_, _, address), driver(address) as first, driver(address) as late:
         first("fill([0.1, 0.13, 0.17] * 5000, finished=16)")

@@ -374,6 +374,7 @@ def test_a_queue_between_nodes():
     queue.shutdown()
 
 
+@pytest.mark.quick_cases("right")
 @pytest.mark.parametrize("name", NAMES)
 def test_variables_of_the_environment(name):
     @ray.remote
@@ -383,6 +384,7 @@ def test_variables_of_the_environment(name):
     assert ray.get(read.options(runtime_env={"env_vars": {"OF_THE_TASK": name}}, **on(name)).remote(), timeout=60) == name
 
 
+@pytest.mark.extended
 def test_files_and_modules_of_the_program_are_at_all_nodes(drivers, tmp_path):
     (tmp_path / "work" / "inner").mkdir(parents=True)
     (tmp_path / "work" / "data.txt").write_text("of the directory")

@@ -37,6 +37,7 @@ def test_use_after_shutdown_starts_anew(program):
     assert done.stdout.splitlines()[-1] == "2", done.stderr
 
 
+@pytest.mark.extended
 def test_ref_of_an_ended_session_is_not_one_of_the_next(program):
     done = program("""
         import ray
@@ -159,6 +160,7 @@ def test_working_directory_and_environment_are_the_drivers(program, tmp_path):
     assert done.stdout.splitlines()[-1] == "True", done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_runtime_env_of_the_job(program):
     done = program("""
         import os, ray

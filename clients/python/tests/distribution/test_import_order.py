@@ -7,8 +7,6 @@ import graphlib
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
 import mobula
 
 PACKAGE = Path(mobula.__file__).parent
@@ -71,10 +69,9 @@ def cycle_in(graph: dict[str, set[str]]) -> list[str]:
     return []
 
 
-@pytest.mark.parametrize("name", MODULES)
-def test_a_module_imports_from_its_own_folder_and_from_those_below(name: str) -> None:
-    above = {other for other in imports_of(name) if height(other) > height(name)}
-    assert not above, f"{name} imports from a higher layer: {sorted(above)}"
+def test_a_module_imports_from_its_own_folder_and_from_those_below() -> None:
+    above = [f"{name} imports {other}" for name in MODULES for other in sorted(imports_of(name)) if height(other) > height(name)]
+    assert not above, "\n".join(["these imports are from a higher layer:", *above])
 
 
 def test_calls_has_no_import_cycle_except_through_the_late_import_for_bind() -> None:

@@ -32,6 +32,7 @@ def test_errors_list_the_packages_that_the_extra_declares(extra: str) -> None:
     assert _extras.PACKAGES[extra].split() == [text.partition(">=")[0] for text in declared]
 
 
+@pytest.mark.quick_cases("gymnasium-from mobula.rl import MultiAgentEnv-gymnasium")
 @pytest.mark.parametrize(
     ("module", "program", "package"),
     [

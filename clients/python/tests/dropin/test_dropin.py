@@ -319,6 +319,7 @@ print(*ray.get(names.remote()), ray.get(function.remote()))
     assert on_mobula(program, tmp_path).split() == ["ActorPool", "InputNode", "RayError", "mobula.ray.experimental.internal_kv", "placement_group"]
 
 
+@pytest.mark.extended
 def test_node_of_a_cluster_ends_with_its_cluster_and_with_the_program(tmp_path: Path) -> None:
     program = """
 import ray

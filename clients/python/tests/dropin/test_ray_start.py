@@ -193,6 +193,7 @@ def add_ray(machine: Machine, version: str = "2.57.1") -> None:
 WHOSE = "from ray import air; print(air.__name__)"
 
 
+@pytest.mark.quick_cases("2.57.1--ray.air-the libraries of Ray 2.57.1")
 @pytest.mark.parametrize(
     ("version", "libraries", "module", "line"),
     [
@@ -238,6 +239,7 @@ def test_variable_selects_ray_itself(machine: Machine) -> None:
         assert machine.must("python", "-c", "import ray; print(ray.__file__)", MOBULA_RAY="0", PYTHONPATH=path) == f"{machine.site}/ray/__init__.py\n"
 
 
+@pytest.mark.extended
 def test_script_of_ray_is_restored_and_follows_the_switch(machine: Machine) -> None:
     add_ray(machine)
     machine.must("python", "-m", "mobula.ray", "--restore-commands")
@@ -259,6 +261,7 @@ print(metadata.version("ray"), *(package.version for package in metadata.distrib
     assert machine.must("python", "-c", program) == "2.60.0 2.60.0 False\n"
 
 
+@pytest.mark.extended
 def test_core_works_in_workers_that_lack_the_ray_of_their_driver(machine: Machine) -> None:
     add_ray(machine)
     program = f"""

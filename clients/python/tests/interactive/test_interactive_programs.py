@@ -37,6 +37,7 @@ def test_a_program_on_standard_input(here: Place) -> None:
     assert here.run("-", text=_PROGRAM) == "4 4\n"
 
 
+@pytest.mark.extended
 def test_a_program_in_the_command_line(here: Place) -> None:
     assert here.run("-c", _PROGRAM) == "4 4\n"
 

@@ -56,7 +56,7 @@ def doctor(binary: str, directory: Path, *flags: str, change: str = "", **variab
     return {f["check"]: f"{f['status']}: {f['detail']}" for f in findings}
 
 
-@pytest.mark.quick_cases("-all-reduce-ok-correct sum on 3 GPUs", "error = 1-all-reduce-error-from 9 to 9 instead of 6")
+@pytest.mark.quick_cases("-all-reduce-ok-correct sum on 3 GPUs")
 @pytest.mark.usefixtures("cluster")
 @pytest.mark.parametrize(
     ("change", "check", "status", "text"),
@@ -97,6 +97,7 @@ def test_busy_gpus_are_not_waited_for(binary: str, tmp_path: Path) -> None:
     await_free(3)
 
 
+@pytest.mark.extended
 def test_missing_gpus_and_a_missing_cluster_are_errors(binary: str, tmp_path: Path) -> None:
     assert doctor(binary, tmp_path, "--address=local", CUDA_VISIBLE_DEVICES="") == {"gpus": "error: No node has a GPU."}
     assert doctor(binary, tmp_path, f"--address={tmp_path}")["cluster"].startswith("error: no Mobula node runs at")

@@ -112,6 +112,7 @@ print("driver", ray.get_runtime_context().get_job_id(), os.getpid(), *sorted(set
 """
 
 
+@pytest.mark.extended
 def test_the_runtime_environment_reaches_a_ray_program_and_its_tasks_on_another_node(cluster: tuple[Node, Node], tmp_path: Path) -> None:
     head, member = cluster
     client = client_of(head)

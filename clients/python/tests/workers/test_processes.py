@@ -92,6 +92,7 @@ assert mobula.get(threads.options(runtime_env=chosen, num_cpus=2).remote())[0] =
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.extended
 def test_a_number_of_threads_that_the_user_chose_stays() -> None:
     script = "import mobula, os; print(mobula.get(mobula.remote(num_cpus=1)(lambda: os.environ['OMP_NUM_THREADS']).remote()))"
     done = subprocess.run(

@@ -420,6 +420,7 @@ def test_setting_up_has_a_timeout() -> None:
             mobula.get(look.options(runtime_env=env).remote(), timeout=60)
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("node")
 def test_tasks_can_have_archives_by_uri(tmp_path: Path) -> None:
     archive = tmp_path / "a.zip"

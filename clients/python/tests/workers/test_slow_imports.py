@@ -203,6 +203,7 @@ assert imports() == 1
     run(home, script)
 
 
+@pytest.mark.extended
 def test_a_module_of_the_program_with_the_name_of_a_package_is_not_preloaded(home: Path) -> None:
     (home / "torchaudio.py").write_text("from os import getpid\nOWN = getpid()")
     script = """
