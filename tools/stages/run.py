@@ -64,8 +64,11 @@ class Runner:
         # The checkout must be unchanged both before and after the stage.
         unchanged = records is not None and repository.clean_commit() == records.commit
         result = self._make(stage)
-        if records and result.verdict != "interrupted" and not (unchanged and records.save(result)):
-            _say(f"### {stage.name}: its result is not recorded, because the checkout has changed")
+        try:
+            if records and result.verdict != "interrupted" and not (unchanged and records.save(result)):
+                _say(f"### {stage.name}: its result is not recorded, because the checkout has changed")
+        except OSError as error:
+            _say(f"### {stage.name}: its result is not recorded, because the cache cannot be written: {error}")
         return result
 
     def _make(self, stage: Stage) -> Result:

@@ -76,6 +76,12 @@ def test_a_pass_with_an_unlisted_skip_does_not_count_in_ci(ran):
     assert run("slow", "--strict-skips") == {"first": "passed", "second": "unlisted skips"}
 
 
+def test_a_run_continues_if_its_results_cannot_be_recorded(ran, monkeypatch, capsys):
+    monkeypatch.setenv("XDG_CACHE_HOME", "/dev/null/cache")
+    assert run("slow") == BOTH
+    assert "the cache cannot be written" in capsys.readouterr().out
+
+
 def test_a_damaged_record_is_ignored(ran):
     run("first")
     (record,) = Path("../cache").rglob("first.json")
