@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // waitLimit is how long a driver may take for all that it tries; under the race detector and beside other tests that is a while.
@@ -134,6 +135,9 @@ func TestEachLanguageCallsEach(t *testing.T) { //nolint:tparallel // one driver 
 	addTools(t, dir)
 	for _, caller := range drivers(python) {
 		t.Run("from "+caller.name, func(t *testing.T) {
+			if caller.name != "go" {
+				long.Test(t, "each driver starts workers of three languages, and the quick tests of its client call the other two")
+			}
 			out := run(t, dir, env, caller.command...)
 			for _, language := range []string{"go", "python", "typescript"} {
 				for _, thing := range things {

@@ -117,6 +117,7 @@ func (n *node) hearsOf(other *node, after time.Time) {
 
 func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	t.Parallel()
+	long.Test(t, "it starts six nodes, and TestFailoverIsAPause kills a leader too")
 	first := newNode(t, "up", "--shards=2").start()
 	p := startProgram(t, first) // its members hear of the other servers later
 	put(p.ctx, t, "before")
