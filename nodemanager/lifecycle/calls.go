@@ -194,12 +194,11 @@ func (l *Machine) queueCall(a *Actor, caller Caller, t *Task, retries int32, now
 }
 
 // ResubmitCalls queues calls again whose results were lost. They had finished before all queued calls, so they are sent first if their
-// arguments are ready. Each call needs its Extra.LineageOrder. The actor must not be dead.
+// arguments are ready. Each call needs its Extra.LineageOrder and SetRetries. The actor must not be dead.
 func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 	l.now = now
 	for _, t := range again {
 		t.actor = a
-		t.retries = t.MaxRetries()
 		if t.missing == 0 {
 			t.Ready = now
 		}

@@ -249,9 +249,9 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 	switch {
 	case !verdict.Retry || t.streamStopped():
 		l.fail(t, t.crashError(cause, c.Alone))
-	case verdict.Pause > 0:
+	case verdict.Pause > 0 || l.cfg.FromPeer(t):
 		l.nextAttempt(t, cause)
-		l.pause(t, verdict.Pause, true)
+		l.pause(t, verdict.Pause, placement{front: verdict.Pause == 0, isolate: verdict.Isolate})
 	default:
 		l.nextAttempt(t, cause)
 		l.sched.Requeue(&t.Sched, true, verdict.Isolate, l.now)

@@ -17,8 +17,9 @@ type Config struct {
 	LeftoverCallGrace int64
 	// NewExtra allocates an Extra, which lets the node manager embed it in a larger record. Nil means new(Extra).
 	NewExtra func() *Extra
-	// FromPeer reports whether a remote node has sent a call. That node alone retries the call. Nil means that there are no remote nodes.
-	FromPeer func(call *Task) bool
+	// FromPeer reports whether a remote node has sent a task. That node alone retries a call, and it must count each retry of a function task.
+	// Nil means that there are no remote nodes.
+	FromPeer func(t *Task) bool
 }
 
 // Machine is the lifecycle state machine. The node manager reports one event at a time, and applies its effects in order before the next
@@ -99,6 +100,8 @@ const (
 	// Reroute: the remote node of Actor has returned all calls that it had, and their route is outdated. Report MoveCalls, or Suspend if
 	// another node owns the actor.
 	Reroute
+	// AnnounceRetry: tell the remote node that has sent Task, a paused function task, of its next attempt. Report RetryCounted or Fail.
+	AnnounceRetry
 )
 
 // Effect is an action that the node manager must perform.

@@ -10,9 +10,15 @@ import (
 
 // pauseState is the state of a task that waits for its retry.
 type pauseState struct {
-	until   int64 // when the pause is over; 0 if the task is not paused
-	index   int32 // the position of a function task in Job.paused
-	isolate bool  // the retry gets its own process
+	until int64 // when the pause is over; 0 if the task is not paused
+	index int32 // the position of a function task in Job.paused
+	placement
+}
+
+// placement says how the retry of a function task is queued.
+type placement struct {
+	front   bool // the retry is queued before the other tasks
+	isolate bool // the retry gets its own process
 }
 
 // PausedUntil returns the time of the task's retry, or 0 if the task is not paused.
@@ -23,11 +29,15 @@ func (t *Task) PausedUntil() int64 {
 	return t.Extra.pause.until
 }
 
-// pause delays the next attempt of a task by delay nanoseconds.
-func (l *Machine) pause(t *Task, delay int64, isolate bool) {
+// pause delays the next attempt of a task by delay nanoseconds. A peer's task then also waits for that peer, so its delay may be 0.
+func (l *Machine) pause(t *Task, delay int64, p placement) {
 	j := t.Spec.Job
-	l.extra(t).pause = pauseState{until: l.now + delay, index: int32(len(j.paused)), isolate: isolate}
-	l.emit(Effect{Kind: Pause, Task: t, Delay: delay})
+	l.extra(t).pause = pauseState{until: max(1, l.now+delay), index: int32(len(j.paused)), placement: p}
+	if delay > 0 {
+		l.emit(Effect{Kind: Pause, Task: t, Delay: delay})
+	} else {
+		l.emit(Effect{Kind: AnnounceRetry, Task: t})
+	}
 	if t.Spec.Kind != Call {
 		j.paused = append(j.paused, t)
 		return
@@ -68,11 +78,20 @@ func (l *Machine) Resume(t *Task, now int64) {
 		}
 		return
 	}
+	if l.cfg.FromPeer(t) {
+		l.emit(Effect{Kind: AnnounceRetry, Task: t})
+		return
+	}
+	l.endPause(t)
+}
+
+// endPause queues the retry of a paused function task.
+func (l *Machine) endPause(t *Task) {
 	t.unpause()
-	switch {
+	switch p := t.Extra.pause.placement; {
 	case t.Sched.State() != scheduler.Idle:
-	case t.Extra.pause.isolate:
-		l.sched.Requeue(&t.Sched, false, true, now)
+	case p != placement{}:
+		l.requeue(t, p)
 	default:
 		l.queueRetry(t)
 	}

@@ -7,7 +7,8 @@ import (
 )
 
 // A remote node is an executor that the scheduler does not know. The scheduler gives up the tasks that are forwarded, and gets back
-// those that did not run remotely. The remote node tracks each task in its own Machine, with its own retries, and reports the outcome.
+// those that did not run remotely. The remote node tracks each task in its own Machine, announces each retry (attempts.go), and
+// reports the outcome.
 
 // InitRemote initializes an executor that is a remote node.
 func (x *Executor) InitRemote() { x.remote = true }
@@ -55,17 +56,17 @@ func (l *Machine) Declined(t *Task, now int64) (queued bool) {
 		l.fail(t, stopped)
 		return false
 	}
-	l.requeueForwarded(t)
+	l.requeue(t, placement{front: true})
 	return true
 }
 
-// requeueForwarded puts a task that was forwarded at the front of its queue. Its Spec may have got another queue in the meantime, and
+// requeue queues a task again that was forwarded or paused. Its Spec may have got another queue in the meantime, and
 // nothing serves the earlier one.
-func (l *Machine) requeueForwarded(t *Task) {
+func (l *Machine) requeue(t *Task, p placement) {
 	if !t.Sched.Class.Suspect() {
 		t.Sched.Class = t.Spec.Queue
 	}
-	l.sched.Requeue(&t.Sched, true, false, l.now)
+	l.sched.Requeue(&t.Sched, p.front, p.isolate, l.now)
 }
 
 // RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that is queued again uses up
@@ -90,8 +91,11 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 			if t.retries > 0 {
 				t.retries--
 			}
-			l.nextAttempt(t, cause)
-			l.requeueForwarded(t)
+			if l.nextAttempt(t, cause); l.cfg.FromPeer(t) {
+				l.pause(t, 0, placement{front: true})
+			} else {
+				l.requeue(t, placement{front: true})
+			}
 		}
 	}
 	actors := x.actors

@@ -10,7 +10,7 @@ import (
 // retries it. When an incarnation ends, the actor's node returns the calls that it has from peers, and refuses all later calls that name that
 // incarnation. The caller's node stops sending at the first such call. Once it has every call back, it sends them again in their order.
 
-// Routing is the part of a Machine that takes the events of calls between nodes.
+// Routing is the part of a Machine that takes the events of calls and retries between nodes.
 type Routing struct{ m *Machine }
 
 // Routing returns that part.
@@ -51,7 +51,7 @@ func (a *Actor) inherit(callRetries int32) {
 	}
 	a.class.CallRetries = callRetries
 	for t := range a.Calls() {
-		if t.Spec.InheritRetries && t.Stopped() == nil {
+		if t.Spec.InheritRetries && t.Stopped() == nil && !t.reconstructs() {
 			t.retries = callRetries
 		}
 	}

@@ -102,16 +102,17 @@ type Extra struct {
 	// UncountedRestarts is set for a creation task. It is how many of the actor's restarts were caused by draining nodes.
 	UncountedRestarts uint32
 	// LineageOrder is set for a call that reconstructs lost results. It sorts such calls in the order in which they first finished, from 1.
-	LineageOrder uint64
-	stopped      *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
-	remoteOwner  *RemoteOwner         // set if the task descends from a detached actor through a peer
-	interruption *mobulav1.ErrorValue // why a call that awaits a new route was interrupted; nil if it has not started
-	returned     mobulav1.CallReturn  // why a peer's call goes back to that peer
-	suspected    int32                // see attempts
-	oomKills     int32
-	pause        pauseState
-	forced       bool // the task was stopped by force
-	begun        bool // an earlier executor may have started the task, although that was not counted as an attempt
+	LineageOrder    uint64
+	stopped         *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
+	remoteOwner     *RemoteOwner         // set if the task descends from a detached actor through a peer
+	interruption    *mobulav1.ErrorValue // why a call that awaits a new route was interrupted; nil if it has not started
+	returned        mobulav1.CallReturn  // why a peer's call goes back to that peer
+	suspected       int32                // see attempts
+	oomKills        int32
+	earlierAttempts uint32 // the attempts of a forwarded function task before it arrived
+	pause           pauseState
+	forced          bool // the task was stopped by force
+	begun           bool // an earlier executor may have started the task, although that was not counted as an attempt
 }
 
 // extra returns the task's Extra, and allocates it if necessary.
@@ -128,17 +129,6 @@ func (t *Task) Init(spec *Spec) { t.Spec, t.attempt, t.retries = spec, 1, spec.R
 // SetAttempt marks the task as a later attempt of an earlier task, or as the constructor of a later incarnation of an actor that ran on
 // another node. It must be called after Init.
 func (t *Task) SetAttempt(incarnation uint32) { t.attempt = max(1, incarnation) }
-
-// SkipToAttempt counts the attempts before the given one, which another node has made, against the task's retries.
-func (t *Task) SkipToAttempt(attempt uint32) {
-	if attempt <= t.attempt {
-		return
-	}
-	if t.retries > 0 {
-		t.retries -= int32(min(uint32(t.retries), attempt-t.attempt))
-	}
-	t.attempt = attempt
-}
 
 // Await adds one dependency that must be resolved before the task can run. The event ArgResolved follows.
 func (t *Task) Await() {
@@ -420,8 +410,8 @@ func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 		t.retries--
 	}
 	l.nextAttempt(t, e)
-	if t.Spec.RetryDelay > 0 {
-		l.pause(t, t.Spec.RetryDelay, false)
+	if t.Spec.RetryDelay > 0 || l.cfg.FromPeer(t) {
+		l.pause(t, t.Spec.RetryDelay, placement{})
 		return
 	}
 	l.queueRetry(t)

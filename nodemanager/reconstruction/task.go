@@ -62,6 +62,8 @@ type Run struct {
 	Record any
 	// Lineage is retained if it is needed. Retries is the task's limit. Refs is copied.
 	Lineage Lineage
+	// RetriesUsed is how much of that limit the run and the runs before it have used. Retries and reconstructions share the limit.
+	RetriesUsed int32
 	// JobBytes is the whole byte budget of the job.
 	JobBytes uint64
 	// RemoteResult means that the bytes of a result are on another node. Items do not count, because the Task knows about them.
@@ -122,11 +124,21 @@ func (t *Task) Finished(r *Run) (decision Retention, dropped Lineage) {
 		}
 	case t.state.hasLineage():
 		t.step(lineageNeeded)
+		t.countRetries(r)
 		return AlreadyRetained, Lineage{}
 	case decision == Retain:
 		t.retain(r.Lineage)
+		t.countRetries(r)
 	}
 	return decision, Lineage{}
+}
+
+// countRetries takes the retries that a run has used from those of the lineage. A task that is Due keeps the one that it was promised.
+func (t *Task) countRetries(r *Run) {
+	if t.lineage.Retries > 0 && r.RetriesUsed > 0 && t.state != Due {
+		t.lineage.Retries = max(0, min(t.lineage.Retries, r.Lineage.Retries-r.RetriesUsed))
+		t.lineage.Attempt = max(t.lineage.Attempt, r.Lineage.Attempt)
+	}
 }
 
 // Local records that a result or item is no longer remote, because it was pulled, has failed or was freed. x is the item, or nil for a

@@ -182,6 +182,13 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		unavailable: make(map[id.Node]string),
 		bulk:        make(map[id.Node]bulkClient),
 	}
+	n.retries = &taskRetries{
+		shared:  n.shared,
+		loop:    n.loop,
+		queries: n.queries,
+		tasks:   n.tasks,
+		peers:   n.peers,
+	}
 	n.reachability = &reachabilityProber{
 		shared:   n.shared,
 		loop:     n.loop,

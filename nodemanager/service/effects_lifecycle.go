@@ -66,6 +66,8 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{ItemBytes: e.Count})
 	case lifecycle.Reroute:
 		n.cluster.reroute(actorOf(e.Actor))
+	case lifecycle.AnnounceRetry:
+		n.cluster.announceRetry(taskBehind(e.Task))
 	case lifecycle.DetachJob:
 		n.stopUndetached(jobBehind(e.Job))
 	case lifecycle.EndJob:

@@ -63,6 +63,8 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 		return fmt.Sprintf("%s: waits in process %d for its turn at actor %s, which is %v, with %d calls at its process", where, t.worker().pid(), t.actor(), t.actor().State(), len(t.actor().InFlight()))
 	case t.Run != 0 && t.blocks():
 		return fmt.Sprintf("%s: attempt %d waits in a get, in process %d", where, t.Attempt(), t.worker().pid())
+	case t.PausedUntil() != 0 && t.PausedUntil() <= ex.loop.now() && t.forwardedHere():
+		return fmt.Sprintf("%s: attempt %d waits until %s has counted it", where, t.Attempt(), t.from.link.name())
 	case t.PausedUntil() != 0:
 		return fmt.Sprintf("%s: attempt %d has failed, and the retry is due in %.1f s", where, t.Attempt()-1, float64(max(0, t.PausedUntil()-ex.loop.now()))/1e9)
 	case t.Run != 0 && t.tmpl.options.GetTimeLimitNs() > 0:

@@ -186,7 +186,7 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		}
 		if k.State.GetMethod() == replaceMethod && s.link == nil {
 			n.names.onClientQuery(s, q, r)
-		} else if !n.cycles.onQuery(s, q, r) && (s.link == nil || !n.cluster.orphanQuery(s, q, r)) {
+		} else if !n.cycles.onQuery(s, q, r) && (s.link == nil || !n.cluster.peerQuery(s, q, r)) {
 			n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
 		}
 		return nil

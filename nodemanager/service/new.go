@@ -25,7 +25,8 @@ type clusterRoutes struct {
 	serveBulk     func(net.Conn) error
 	serveLinks    func(nc net.Conn, from id.Node) error
 	closeLinks    func()
-	orphanQuery   func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
+	announceRetry func(t *task)
+	peerQuery     func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
 	reroute       func(a *actor)
 	locateActor   func(question []byte, r *mobulav1.Reply)
 	prepareCalls  func(j *job, aid id.Actor) // runs without the lock
@@ -60,7 +61,10 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	}
 	channels := n.peers.openPool(n.sessions.serveChannel)
 	n.cluster.serveLinks, n.cluster.closeLinks = channels.Accept, channels.Close
-	n.cluster.orphanQuery = n.orphanRouter.onQuery
+	n.cluster.announceRetry = n.retries.announce
+	n.cluster.peerQuery = func(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
+		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r)
+	}
 	n.cluster.start = func() {
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)

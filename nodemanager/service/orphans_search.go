@@ -163,7 +163,7 @@ func (sr *orphanSearch) ask(ctx context.Context, request summaryRequest) (summar
 func callPeer(ctx context.Context, peers *peerLinks, l *link, method string, request []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, summaryTimeout)
 	defer cancel()
-	reply, err := peers.ask(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}}})
+	reply, err := peers.ask(ctx, l, stateQuery(method, request))
 	if e := reply.GetError(); e != nil {
 		return nil, errors.New(e.GetMessage())
 	}

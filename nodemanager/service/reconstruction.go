@@ -54,7 +54,7 @@ func (rs *reconstructor) taskFinished(t *task) {
 func (rs *reconstructor) decideRetention(t *task) {
 	original, j := t.original(), t.tmpl.job
 	run := reconstruction.Run{
-		Record: t, JobBytes: j.MaxBytes, StoppedStream: t.Stopped() != nil && t.Stream() != nil,
+		Record: t, JobBytes: j.MaxBytes, StoppedStream: t.Stopped() != nil && t.Stream() != nil, RetriesUsed: t.RetriesUsed(),
 		Creation: t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR,
 		Lineage:  reconstruction.Lineage{Spec: t.raw, Refs: t.refs, Args: t.Args, Attempt: t.Attempt(), Retries: t.MaxRetries()},
 	}

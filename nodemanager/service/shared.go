@@ -162,7 +162,7 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 		limits: limits, dir: ownership.New(newSeed()), sched: sched, resources: set, store: store, dialFailures: make(chan id.Node, suspectsMax),
 		lifecycle: lifecycle.New(lifecycle.Config{
 			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
-			FromPeer: func(call *lifecycle.Task) bool { return taskBehind(call).forwardedHere() },
+			FromPeer: func(t *lifecycle.Task) bool { return taskBehind(t).countedByPeer() },
 		}),
 	}, nil
 }

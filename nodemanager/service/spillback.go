@@ -173,11 +173,11 @@ func (sb *spillback) forward(l *link, t *task) {
 	}
 	l.addForwarded(t, sb.loop.now())
 	m.Sequence, m.Template, m.CallSite, m.Parent = l.sequence, sb.templateNumber(l, t.tmpl), 0, 0
-	m.OutlivesDriver = !t.StopsWithDriver()
+	m.OutlivesDriver, m.Attempts = !t.StopsWithDriver(), nil
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
-	} else if t.Extra != nil && t.extend().movedRetry {
-		m.Incarnation = t.Attempt()
+	} else if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 {
+		m.Attempts = sb.lifecycle.Routing().Attempts(&t.Task)
 	}
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		m.ActorId = a.id[:] // The caller may have used an alias, which only this node knows.

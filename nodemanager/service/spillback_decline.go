@@ -18,18 +18,18 @@ func (sb *spillback) declineQueued(c *scheduler.Class) {
 		case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 && t.from.link != nil:
 			t.markReturned() // The resources were taken during the pause before its retry.
 			sb.declineWith(t, &mobulav1.ErrorValue{
-				Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot retry the task", Attempt: t.Attempt(),
+				Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot retry the task",
 				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 			})
 		}
 	}
 }
 
-// returnable reports whether a forwarded task has had no effect on this node. It must not have run. If it creates an actor, nothing else on
+// returnable reports whether a forwarded task has had no effect on this node. It must not have run here. If it creates an actor, nothing else on
 // this node may hold the actor's handle.
 func (t *task) returnable() bool {
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
-		return !t.HasRun()
+		return !t.HasRunHere()
 	}
 	a := t.actor()
 	if a == nil || a.creation != t || a.handle != &t.first {
@@ -72,10 +72,6 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 		p.declined = true
 		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function", t.tmpl.name, "reason", e.GetMessage())
 		sb.expireRefusalsLater(t.tmpl)
-	}
-	if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE && e.GetAttempt() > 1 && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
-		t.extend().movedRetry = true
-		t.SkipToAttempt(e.GetAttempt())
 	}
 	sb.lifecycle.Declined(&t.Task, sb.loop.now())
 	sb.loop.applyLifecycleEffects()

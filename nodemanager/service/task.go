@@ -36,7 +36,6 @@ type extras struct {
 	awaited          []*mobulav1.Awaited // the objects for which the task is blocked, once its client has reported them
 	deadlockReported bool                // the driver has been warned of the deadlock that the task is in
 	returned         bool                // the task was returned to its owner, and is left out of this node's history
-	movedRetry       bool                // a peer has returned the task between two attempts
 	keepsChildren    bool                // the task was cancelled without the tasks that it has submitted
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 	orphan           *orphanMark         // set once the task's creator has died

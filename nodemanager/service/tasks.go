@@ -270,8 +270,8 @@ func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
 		ts.actors.call(s, t, m)
 	default:
-		if s.link != nil {
-			t.SkipToAttempt(m.GetIncarnation())
+		if s.link != nil && m.GetAttempts() != nil {
+			ts.lifecycle.Routing().Arrived(&t.Task, m.GetAttempts())
 		}
 		ts.schedule(t)
 	}
@@ -408,7 +408,7 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	d := proto.CloneOf(e)
 	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		if t.HasRun() && !t.isForwardedCreation() && !t.extras().returned && !t.isPeerCall() {
+		if t.HasRunHere() && !t.isForwardedCreation() && !t.extras().returned && !t.isPeerCall() {
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		}
 	}

@@ -38,6 +38,7 @@ func (ts *taskTable) newReconstruction(t *task) *task {
 	run.Init(&t.tmpl.lifecycle)
 	run.extend().name = t.displayName()
 	run.SetAttempt(lineage.Attempt)
+	run.SetRetries(lineage.Retries)
 	ts.lifecycle.CopyLifetime(&run.Task, &t.Task)
 	run.shareRecovery(t)
 	if t.Stream() != nil {

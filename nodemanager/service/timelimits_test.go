@@ -5,6 +5,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const overran = mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED
@@ -125,6 +126,14 @@ func TestARetryLeavesAPeerWhoseResourcesAreTakenAndKeepsItsCount(t *testing.T) {
 		p := openOverloaded(t, false, retryErrors)
 		p.far.failed(p.runningThere)
 		other := p.far.executes(p.queued)
+		wait.UntilMet(t, func() (why string) {
+			p.there.locked(func(n *Node) {
+				if _, forwarded := onlyLink(n); forwarded.class.Queued() == 0 {
+					why = "the owner has not counted the retry"
+				}
+			})
+			return why
+		})
 		p.there.locked(func(n *Node) {
 			l, forwarded := onlyLink(n)
 			n.spillback.declineQueued(forwarded.class)

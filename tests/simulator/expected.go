@@ -24,7 +24,6 @@ type Cause struct {
 
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
-	{"a peer retries a task without telling the owner", "3", []Symptom{taskRunsTooOften}, wasRetriedByAPeer},
 	{
 		"each node decides alone what outlives a driver", "4",
 		[]Symptom{stopsWithDriver, survivesDriver, wrongRecord, twoWithOneName, lookupFails, callFails, valueIsLost},
@@ -117,14 +116,6 @@ func outlastsItsDriver(h *history, v *violation) bool {
 
 func isCancelledWithADriver(h *history, v *violation) bool {
 	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && slices.ContainsFunc(h.jobs, func(j *job) bool { return j.exited != 0 && j.exited <= v.at })
-}
-
-// wasRetriedByAPeer reports whether one Submit frame has led to several attempts of a task.
-func wasRetriedByAPeer(h *history, v *violation) bool {
-	hops := h.hops(v.work)
-	return slices.ContainsFunc(hops, func(first hop) bool {
-		return count(v.work.runs, func(r *run) bool { return r.process.node == first.to }) > count(hops, func(other hop) bool { return other.to == first.to })
-	})
 }
 
 // precedesItsJobRecord reports whether an actor has never run, and its driver's node had trouble with the control plane when it was created.

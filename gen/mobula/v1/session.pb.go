@@ -537,7 +537,7 @@ func (x Location_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Location_Op.Descriptor instead.
 func (Location_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{16, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{17, 0}
 }
 
 // The kind decides how it is shown.
@@ -594,7 +594,7 @@ func (x Notice_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notice_Kind.Descriptor instead.
 func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{19, 0}
 }
 
 // The steps of a drain, as a driver sees them.
@@ -651,7 +651,7 @@ func (x Notice_Drain) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notice_Drain.Descriptor instead.
 func (Notice_Drain) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18, 1}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{19, 1}
 }
 
 // What the node can say.
@@ -716,7 +716,7 @@ func (x ActorLocation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ActorLocation_State.Descriptor instead.
 func (ActorLocation_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // Its lifecycle state.
@@ -773,7 +773,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // Op is an operation on the table.
@@ -842,7 +842,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -1913,7 +1913,7 @@ type Submit struct {
 	Parent uint64 `protobuf:"varint,11,opt,name=parent,proto3" json:"parent,omitempty"`
 	// Names of the trailing arguments that were given by name.
 	Keywords []string `protobuf:"bytes,12,rep,name=keywords,proto3" json:"keywords,omitempty"`
-	// Between nodes: the incarnation of an actor that is created or called, or the attempt of a function task; 0 is the first.
+	// Between nodes: the incarnation of an actor that is created or called; 0 is the first.
 	Incarnation uint32 `protobuf:"varint,13,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Between nodes: the number of the actor's uncounted restarts, which draining a node caused. They do not count
 	// against max_restarts.
@@ -1930,6 +1930,8 @@ type Submit struct {
 	CallAttempt uint32 `protobuf:"varint,40,opt,name=call_attempt,json=callAttempt,proto3" json:"call_attempt,omitempty"`
 	// Between nodes, for a call of a method: the caller's node retries the call if this attempt is interrupted or raises a retryable error.
 	CallerRetries bool `protobuf:"varint,41,opt,name=caller_retries,json=callerRetries,proto3" json:"caller_retries,omitempty"`
+	// Between nodes, for a function task: what its earlier attempts have used. It is not set for a first attempt.
+	Attempts      *TaskAttempts `protobuf:"bytes,42,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2104,6 +2106,96 @@ func (x *Submit) GetCallerRetries() bool {
 	return false
 }
 
+func (x *Submit) GetAttempts() *TaskAttempts {
+	if x != nil {
+		return x.Attempts
+	}
+	return nil
+}
+
+// TaskAttempts describes the next attempt of a function task. A node sends it with the task, or to announce a retry to the node from which
+// it has got the task.
+type TaskAttempts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In an announcement: the sequence number of the task's Submit.
+	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The number of the attempt, from 1.
+	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The retries that remain after this attempt; -1 means no limit.
+	Retries int32 `protobuf:"varint,3,opt,name=retries,proto3" json:"retries,omitempty"`
+	// The crashes that the task has shared with other tasks, and that have not used a retry yet.
+	SharedCrashes int32 `protobuf:"varint,4,opt,name=shared_crashes,json=sharedCrashes,proto3" json:"shared_crashes,omitempty"`
+	// How often the task was killed for lack of memory.
+	OomKills      int32 `protobuf:"varint,5,opt,name=oom_kills,json=oomKills,proto3" json:"oom_kills,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskAttempts) Reset() {
+	*x = TaskAttempts{}
+	mi := &file_mobula_v1_session_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskAttempts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskAttempts) ProtoMessage() {}
+
+func (x *TaskAttempts) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskAttempts.ProtoReflect.Descriptor instead.
+func (*TaskAttempts) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TaskAttempts) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *TaskAttempts) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *TaskAttempts) GetRetries() int32 {
+	if x != nil {
+		return x.Retries
+	}
+	return 0
+}
+
+func (x *TaskAttempts) GetSharedCrashes() int32 {
+	if x != nil {
+		return x.SharedCrashes
+	}
+	return 0
+}
+
+func (x *TaskAttempts) GetOomKills() int32 {
+	if x != nil {
+		return x.OomKills
+	}
+	return 0
+}
+
 // Put stores a client's value as an object.
 type Put struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2119,7 +2211,7 @@ type Put struct {
 
 func (x *Put) Reset() {
 	*x = Put{}
-	mi := &file_mobula_v1_session_proto_msgTypes[8]
+	mi := &file_mobula_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2223,7 @@ func (x *Put) String() string {
 func (*Put) ProtoMessage() {}
 
 func (x *Put) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[8]
+	mi := &file_mobula_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2236,7 @@ func (x *Put) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Put.ProtoReflect.Descriptor instead.
 func (*Put) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Put) GetObjectId() []byte {
@@ -2182,7 +2274,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_mobula_v1_session_proto_msgTypes[9]
+	mi := &file_mobula_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2286,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[9]
+	mi := &file_mobula_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2299,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{9}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Hold) GetObjectIds() []byte {
@@ -2235,7 +2327,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_mobula_v1_session_proto_msgTypes[10]
+	mi := &file_mobula_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2339,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[10]
+	mi := &file_mobula_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2352,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Release) GetObjectIds() []byte {
@@ -2283,7 +2375,7 @@ type Get struct {
 
 func (x *Get) Reset() {
 	*x = Get{}
-	mi := &file_mobula_v1_session_proto_msgTypes[11]
+	mi := &file_mobula_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2387,7 @@ func (x *Get) String() string {
 func (*Get) ProtoMessage() {}
 
 func (x *Get) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[11]
+	mi := &file_mobula_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2400,7 @@ func (x *Get) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Get.ProtoReflect.Descriptor instead.
 func (*Get) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Get) GetObjectIds() []byte {
@@ -2340,7 +2432,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_mobula_v1_session_proto_msgTypes[12]
+	mi := &file_mobula_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2444,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[12]
+	mi := &file_mobula_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2457,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Cancel) GetObjectId() []byte {
@@ -2395,14 +2487,17 @@ type KillActor struct {
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// Whether it stays dead even if it has restarts left.
-	NoRestart     bool `protobuf:"varint,2,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
+	NoRestart bool `protobuf:"varint,2,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
+	// Whether the client has a handle of the actor, which may have come as plain bytes. Otherwise the node kills the actor only if it knows
+	// that the client's job has got a handle, and warns the job's driver if it does not.
+	FromHandle    bool `protobuf:"varint,3,opt,name=from_handle,json=fromHandle,proto3" json:"from_handle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KillActor) Reset() {
 	*x = KillActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[13]
+	mi := &file_mobula_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2509,7 @@ func (x *KillActor) String() string {
 func (*KillActor) ProtoMessage() {}
 
 func (x *KillActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[13]
+	mi := &file_mobula_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2522,7 @@ func (x *KillActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillActor.ProtoReflect.Descriptor instead.
 func (*KillActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KillActor) GetActorId() []byte {
@@ -2440,6 +2535,13 @@ func (x *KillActor) GetActorId() []byte {
 func (x *KillActor) GetNoRestart() bool {
 	if x != nil {
 		return x.NoRestart
+	}
+	return false
+}
+
+func (x *KillActor) GetFromHandle() bool {
+	if x != nil {
+		return x.FromHandle
 	}
 	return false
 }
@@ -2464,7 +2566,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[14]
+	mi := &file_mobula_v1_session_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2578,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[14]
+	mi := &file_mobula_v1_session_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2591,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Credit) GetAcked() uint64 {
@@ -2570,7 +2672,7 @@ type Vacancy struct {
 
 func (x *Vacancy) Reset() {
 	*x = Vacancy{}
-	mi := &file_mobula_v1_session_proto_msgTypes[15]
+	mi := &file_mobula_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2582,7 +2684,7 @@ func (x *Vacancy) String() string {
 func (*Vacancy) ProtoMessage() {}
 
 func (x *Vacancy) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[15]
+	mi := &file_mobula_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2595,7 +2697,7 @@ func (x *Vacancy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vacancy.ProtoReflect.Descriptor instead.
 func (*Vacancy) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Vacancy) GetTemplate() uint32 {
@@ -2730,7 +2832,7 @@ type Location struct {
 
 func (x *Location) Reset() {
 	*x = Location{}
-	mi := &file_mobula_v1_session_proto_msgTypes[16]
+	mi := &file_mobula_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +2844,7 @@ func (x *Location) String() string {
 func (*Location) ProtoMessage() {}
 
 func (x *Location) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[16]
+	mi := &file_mobula_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +2857,7 @@ func (x *Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Location.ProtoReflect.Descriptor instead.
 func (*Location) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Location) GetOp() Location_Op {
@@ -2844,7 +2946,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_mobula_v1_session_proto_msgTypes[17]
+	mi := &file_mobula_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2856,7 +2958,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[17]
+	mi := &file_mobula_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2869,7 +2971,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Result) GetSequence() uint64 {
@@ -2943,7 +3045,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_mobula_v1_session_proto_msgTypes[18]
+	mi := &file_mobula_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3057,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[18]
+	mi := &file_mobula_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3070,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Notice) GetKind() Notice_Kind {
@@ -3048,7 +3150,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_mobula_v1_session_proto_msgTypes[19]
+	mi := &file_mobula_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3162,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[19]
+	mi := &file_mobula_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3175,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Query) GetId() uint64 {
@@ -3388,7 +3490,7 @@ type Reborrow struct {
 
 func (x *Reborrow) Reset() {
 	*x = Reborrow{}
-	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3502,7 @@ func (x *Reborrow) String() string {
 func (*Reborrow) ProtoMessage() {}
 
 func (x *Reborrow) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3515,7 @@ func (x *Reborrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reborrow.ProtoReflect.Descriptor instead.
 func (*Reborrow) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Reborrow) GetObjectIds() []byte {
@@ -3451,7 +3553,7 @@ type ActorLocation struct {
 
 func (x *ActorLocation) Reset() {
 	*x = ActorLocation{}
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3463,7 +3565,7 @@ func (x *ActorLocation) String() string {
 func (*ActorLocation) ProtoMessage() {}
 
 func (x *ActorLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3476,7 +3578,7 @@ func (x *ActorLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorLocation.ProtoReflect.Descriptor instead.
 func (*ActorLocation) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ActorLocation) GetState() ActorLocation_State {
@@ -3534,7 +3636,7 @@ type PeerAddress struct {
 
 func (x *PeerAddress) Reset() {
 	*x = PeerAddress{}
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3546,7 +3648,7 @@ func (x *PeerAddress) String() string {
 func (*PeerAddress) ProtoMessage() {}
 
 func (x *PeerAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3559,7 +3661,7 @@ func (x *PeerAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerAddress.ProtoReflect.Descriptor instead.
 func (*PeerAddress) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PeerAddress) GetNodeId() []byte {
@@ -3592,7 +3694,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3604,7 +3706,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3617,7 +3719,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -3655,7 +3757,7 @@ type OfferCode struct {
 
 func (x *OfferCode) Reset() {
 	*x = OfferCode{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3667,7 +3769,7 @@ func (x *OfferCode) String() string {
 func (*OfferCode) ProtoMessage() {}
 
 func (x *OfferCode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3680,7 +3782,7 @@ func (x *OfferCode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
 func (*OfferCode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OfferCode) GetPath() string {
@@ -3710,7 +3812,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3824,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3837,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -3773,7 +3875,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3785,7 +3887,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3798,7 +3900,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -3859,7 +3961,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +3973,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +3986,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -3919,7 +4021,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3931,7 +4033,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3944,7 +4046,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -3967,7 +4069,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4081,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4094,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -4032,7 +4134,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4044,7 +4146,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4057,7 +4159,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -4120,7 +4222,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4132,7 +4234,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4145,7 +4247,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -4168,7 +4270,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4282,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4295,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NamedActor) GetName() string {
@@ -4225,7 +4327,7 @@ type GetActor struct {
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4339,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4352,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetActor) GetName() string {
@@ -4293,7 +4395,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4305,7 +4407,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4318,7 +4420,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -4365,7 +4467,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4479,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4492,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 // StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
@@ -4403,7 +4505,7 @@ type StartPermit struct {
 
 func (x *StartPermit) Reset() {
 	*x = StartPermit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4517,7 @@ func (x *StartPermit) String() string {
 func (*StartPermit) ProtoMessage() {}
 
 func (x *StartPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4530,7 @@ func (x *StartPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPermit.ProtoReflect.Descriptor instead.
 func (*StartPermit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -4442,7 +4544,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4556,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4569,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -4516,7 +4618,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4528,7 +4630,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4541,7 +4643,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -4664,7 +4766,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4676,7 +4778,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4689,7 +4791,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -4728,7 +4830,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +4842,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +4855,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -4796,7 +4898,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4808,7 +4910,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4821,7 +4923,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -4874,7 +4976,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4886,7 +4988,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4899,7 +5001,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -4963,7 +5065,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4975,7 +5077,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4988,7 +5090,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -5039,7 +5141,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5051,7 +5153,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5064,7 +5166,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -5093,7 +5195,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5105,7 +5207,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5118,7 +5220,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -5140,7 +5242,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5152,7 +5254,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5165,7 +5267,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -5187,7 +5289,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5199,7 +5301,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5212,7 +5314,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -5279,7 +5381,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5291,7 +5393,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5304,7 +5406,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -5483,7 +5585,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +5597,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +5610,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -5557,7 +5659,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5569,7 +5671,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5582,7 +5684,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -5659,7 +5761,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5671,7 +5773,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5684,7 +5786,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -5725,7 +5827,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5737,7 +5839,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5750,7 +5852,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -5795,7 +5897,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5807,7 +5909,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5820,7 +5922,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -5871,7 +5973,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +5985,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +5998,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -5926,7 +6028,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6040,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6053,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -5979,7 +6081,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5991,7 +6093,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6004,7 +6106,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -6027,7 +6129,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6039,7 +6141,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6052,7 +6154,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -6082,7 +6184,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6196,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6209,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -6140,7 +6242,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6254,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6267,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -6200,7 +6302,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6212,7 +6314,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6225,7 +6327,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Exit) GetReason() string {
@@ -6353,7 +6455,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\xdb\x04\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\x90\x05\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -6378,7 +6480,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04name\x18\x15 \x01(\tR\x04name\x12\x18\n" +
 	"\abaggage\x18\x1e \x01(\tR\abaggage\x12!\n" +
 	"\fcall_attempt\x18( \x01(\rR\vcallAttempt\x12%\n" +
-	"\x0ecaller_retries\x18) \x01(\bR\rcallerRetries\"U\n" +
+	"\x0ecaller_retries\x18) \x01(\bR\rcallerRetries\x123\n" +
+	"\battempts\x18* \x01(\v2\x17.mobula.v1.TaskAttemptsR\battempts\"\xa2\x01\n" +
+	"\fTaskAttempts\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
+	"\aretries\x18\x03 \x01(\x05R\aretries\x12%\n" +
+	"\x0eshared_crashes\x18\x04 \x01(\x05R\rsharedCrashes\x12\x1b\n" +
+	"\toom_kills\x18\x05 \x01(\x05R\boomKills\"U\n" +
 	"\x03Put\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1b\n" +
@@ -6398,11 +6507,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x06Cancel\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1c\n" +
-	"\trecursive\x18\x03 \x01(\bR\trecursive\"E\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\"f\n" +
 	"\tKillActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x1d\n" +
 	"\n" +
-	"no_restart\x18\x02 \x01(\bR\tnoRestart\"\x8b\x01\n" +
+	"no_restart\x18\x02 \x01(\bR\tnoRestart\x12\x1f\n" +
+	"\vfrom_handle\x18\x03 \x01(\bR\n" +
+	"fromHandle\"\x8b\x01\n" +
 	"\x06Credit\x12\x14\n" +
 	"\x05acked\x18\x01 \x01(\x04R\x05acked\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x14\n" +
@@ -6839,7 +6950,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -6860,137 +6971,139 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*Goodbye)(nil),               // 16: mobula.v1.Goodbye
 	(*CallSite)(nil),              // 17: mobula.v1.CallSite
 	(*Submit)(nil),                // 18: mobula.v1.Submit
-	(*Put)(nil),                   // 19: mobula.v1.Put
-	(*Hold)(nil),                  // 20: mobula.v1.Hold
-	(*Release)(nil),               // 21: mobula.v1.Release
-	(*Get)(nil),                   // 22: mobula.v1.Get
-	(*Cancel)(nil),                // 23: mobula.v1.Cancel
-	(*KillActor)(nil),             // 24: mobula.v1.KillActor
-	(*Credit)(nil),                // 25: mobula.v1.Credit
-	(*Vacancy)(nil),               // 26: mobula.v1.Vacancy
-	(*Location)(nil),              // 27: mobula.v1.Location
-	(*Result)(nil),                // 28: mobula.v1.Result
-	(*Notice)(nil),                // 29: mobula.v1.Notice
-	(*Query)(nil),                 // 30: mobula.v1.Query
-	(*Reborrow)(nil),              // 31: mobula.v1.Reborrow
-	(*ActorLocation)(nil),         // 32: mobula.v1.ActorLocation
-	(*PeerAddress)(nil),           // 33: mobula.v1.PeerAddress
-	(*ServedModule)(nil),          // 34: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 35: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 36: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 37: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 38: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 39: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 40: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 41: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 42: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 43: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 44: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 45: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 46: mobula.v1.ResourcesQuery
-	(*StartPermit)(nil),           // 47: mobula.v1.StartPermit
-	(*ExplainTask)(nil),           // 48: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 49: mobula.v1.Reply
-	(*ActorFound)(nil),            // 50: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 51: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 52: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 53: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 54: mobula.v1.Grant
-	(*Freed)(nil),                 // 55: mobula.v1.Freed
-	(*Unpin)(nil),                 // 56: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 57: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 58: mobula.v1.Collect
-	(*Execute)(nil),               // 59: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 60: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 61: mobula.v1.Done
-	(*Yield)(nil),                 // 62: mobula.v1.Yield
-	(*Consumed)(nil),              // 63: mobula.v1.Consumed
-	(*Blocked)(nil),               // 64: mobula.v1.Blocked
-	(*Awaited)(nil),               // 65: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 66: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 67: mobula.v1.Revoke
-	(*Revoked)(nil),               // 68: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 69: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 70: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 71: mobula.v1.Exit
-	nil,                           // 72: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 73: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 74: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 75: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 76: mobula.v1.Reply.TotalEntry
-	nil,                           // 77: mobula.v1.Reply.AvailableEntry
-	nil,                           // 78: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 79: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 80: mobula.v1.Language
-	(*ErrorValue)(nil),            // 81: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 82: mobula.v1.RefArg
-	(*Block)(nil),                 // 83: mobula.v1.Block
-	(*Template)(nil),              // 84: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 85: mobula.v1.ResolvedArg
+	(*TaskAttempts)(nil),          // 19: mobula.v1.TaskAttempts
+	(*Put)(nil),                   // 20: mobula.v1.Put
+	(*Hold)(nil),                  // 21: mobula.v1.Hold
+	(*Release)(nil),               // 22: mobula.v1.Release
+	(*Get)(nil),                   // 23: mobula.v1.Get
+	(*Cancel)(nil),                // 24: mobula.v1.Cancel
+	(*KillActor)(nil),             // 25: mobula.v1.KillActor
+	(*Credit)(nil),                // 26: mobula.v1.Credit
+	(*Vacancy)(nil),               // 27: mobula.v1.Vacancy
+	(*Location)(nil),              // 28: mobula.v1.Location
+	(*Result)(nil),                // 29: mobula.v1.Result
+	(*Notice)(nil),                // 30: mobula.v1.Notice
+	(*Query)(nil),                 // 31: mobula.v1.Query
+	(*Reborrow)(nil),              // 32: mobula.v1.Reborrow
+	(*ActorLocation)(nil),         // 33: mobula.v1.ActorLocation
+	(*PeerAddress)(nil),           // 34: mobula.v1.PeerAddress
+	(*ServedModule)(nil),          // 35: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 36: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 37: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 38: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 39: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 40: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 41: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 42: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 43: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 44: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 45: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 46: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 47: mobula.v1.ResourcesQuery
+	(*StartPermit)(nil),           // 48: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 49: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 50: mobula.v1.Reply
+	(*ActorFound)(nil),            // 51: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 52: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 53: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 54: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 55: mobula.v1.Grant
+	(*Freed)(nil),                 // 56: mobula.v1.Freed
+	(*Unpin)(nil),                 // 57: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 58: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 59: mobula.v1.Collect
+	(*Execute)(nil),               // 60: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 61: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 62: mobula.v1.Done
+	(*Yield)(nil),                 // 63: mobula.v1.Yield
+	(*Consumed)(nil),              // 64: mobula.v1.Consumed
+	(*Blocked)(nil),               // 65: mobula.v1.Blocked
+	(*Awaited)(nil),               // 66: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 67: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 68: mobula.v1.Revoke
+	(*Revoked)(nil),               // 69: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 70: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 71: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 72: mobula.v1.Exit
+	nil,                           // 73: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 74: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 75: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 76: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 77: mobula.v1.Reply.TotalEntry
+	nil,                           // 78: mobula.v1.Reply.AvailableEntry
+	nil,                           // 79: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 80: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 81: mobula.v1.Language
+	(*ErrorValue)(nil),            // 82: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 83: mobula.v1.RefArg
+	(*Block)(nil),                 // 84: mobula.v1.Block
+	(*Template)(nil),              // 85: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 86: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	80, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	81, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	11, // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	72, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	73, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	13, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	81, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	81, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	82, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
-	2,  // 8: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	81, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
-	5,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
-	3,  // 11: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
-	6,  // 12: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	7,  // 13: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
-	44, // 14: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	45, // 15: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	46, // 16: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	48, // 17: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	36, // 18: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	37, // 19: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	39, // 20: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	40, // 21: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	42, // 22: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	34, // 23: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	47, // 24: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	35, // 25: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	31, // 26: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	83, // 27: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
-	8,  // 28: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	33, // 29: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	38, // 30: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	4,  // 31: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	73, // 32: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	74, // 33: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	75, // 34: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	4,  // 35: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	9,  // 36: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	38, // 37: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	10, // 38: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	81, // 39: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	50, // 40: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	51, // 41: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	76, // 42: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	77, // 43: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	41, // 44: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	43, // 45: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	78, // 46: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	32, // 47: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	84, // 48: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	81, // 49: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	83, // 50: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	85, // 51: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	79, // 52: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	85, // 53: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	65, // 54: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	65, // 55: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	81, // 56: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	82, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	82, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	83, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	19, // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
+	2,  // 9: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
+	82, // 10: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	5,  // 11: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
+	3,  // 12: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
+	6,  // 13: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
+	7,  // 14: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
+	45, // 15: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	46, // 16: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	47, // 17: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	49, // 18: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	37, // 19: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	38, // 20: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	40, // 21: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	41, // 22: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	43, // 23: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	35, // 24: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	48, // 25: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	36, // 26: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	32, // 27: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	84, // 28: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	8,  // 29: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	34, // 30: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	39, // 31: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	4,  // 32: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	74, // 33: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	75, // 34: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	76, // 35: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	4,  // 36: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	9,  // 37: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	39, // 38: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	10, // 39: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	82, // 40: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	51, // 41: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	52, // 42: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	77, // 43: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	78, // 44: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	42, // 45: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	44, // 46: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	79, // 47: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	33, // 48: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	85, // 49: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	82, // 50: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	84, // 51: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	86, // 52: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	80, // 53: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	86, // 54: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	66, // 55: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	66, // 56: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	82, // 57: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -7000,7 +7113,7 @@ func file_mobula_v1_session_proto_init() {
 	}
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
-	file_mobula_v1_session_proto_msgTypes[19].OneofWrappers = []any{
+	file_mobula_v1_session_proto_msgTypes[20].OneofWrappers = []any{
 		(*Query_GetActor)(nil),
 		(*Query_KeyValue)(nil),
 		(*Query_Resources)(nil),
@@ -7025,7 +7138,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -346,7 +346,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage", "call_attempt", "caller_retries")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage", "call_attempt", "caller_retries", "attempts")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -367,6 +367,7 @@ class Submit(_message.Message):
     BAGGAGE_FIELD_NUMBER: _ClassVar[int]
     CALL_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     CALLER_RETRIES_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     task_id: bytes
     template: int
@@ -387,7 +388,22 @@ class Submit(_message.Message):
     baggage: str
     call_attempt: int
     caller_retries: bool
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., call_attempt: _Optional[int] = ..., caller_retries: bool = ...) -> None: ...
+    attempts: TaskAttempts
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., call_attempt: _Optional[int] = ..., caller_retries: bool = ..., attempts: _Optional[_Union[TaskAttempts, _Mapping]] = ...) -> None: ...
+
+class TaskAttempts(_message.Message):
+    __slots__ = ("sequence", "attempt", "retries", "shared_crashes", "oom_kills")
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    RETRIES_FIELD_NUMBER: _ClassVar[int]
+    SHARED_CRASHES_FIELD_NUMBER: _ClassVar[int]
+    OOM_KILLS_FIELD_NUMBER: _ClassVar[int]
+    sequence: int
+    attempt: int
+    retries: int
+    shared_crashes: int
+    oom_kills: int
+    def __init__(self, sequence: _Optional[int] = ..., attempt: _Optional[int] = ..., retries: _Optional[int] = ..., shared_crashes: _Optional[int] = ..., oom_kills: _Optional[int] = ...) -> None: ...
 
 class Put(_message.Message):
     __slots__ = ("object_id", "value", "call_site")
@@ -432,12 +448,14 @@ class Cancel(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ..., force: bool = ..., recursive: bool = ...) -> None: ...
 
 class KillActor(_message.Message):
-    __slots__ = ("actor_id", "no_restart")
+    __slots__ = ("actor_id", "no_restart", "from_handle")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     NO_RESTART_FIELD_NUMBER: _ClassVar[int]
+    FROM_HANDLE_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     no_restart: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: bool = ...) -> None: ...
+    from_handle: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., no_restart: bool = ..., from_handle: bool = ...) -> None: ...
 
 class Credit(_message.Message):
     __slots__ = ("acked", "bytes", "count", "item_bytes", "overflowing")

@@ -1,0 +1,102 @@
+package service
+
+import (
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// retryMethod is the StateCall that announces a retry. Its request is a TaskAttempts. The answer has an error if the retry must not start.
+const retryMethod = "AnnounceRetry1"
+
+// taskRetries tells the owner of a forwarded function task of each retry before that retry starts. The owner then knows how many retries are
+// left if this node is lost. A node that has passed the task on counts the retry too, and answers when the node before it has answered.
+//
+// An announcement has no time limit of its own: it ends with its answer, or when its link closes. Only clusterRoutes leads to this component.
+type taskRetries struct {
+	*shared
+	loop    *eventLoop
+	queries *queryServer
+	tasks   *taskTable
+	peers   *peerLinks
+}
+
+// announce starts the retry of a paused task once its owner has counted it, or else fails the task.
+func (tr *taskRetries) announce(t *task) {
+	if t.Done() {
+		return
+	}
+	tr.askOwner(t, func(refusal *mobulav1.ErrorValue) {
+		switch {
+		case t.Done():
+		case refusal != nil:
+			tr.tasks.fail(t, refusal)
+		default:
+			tr.lifecycle.Routing().RetryCounted(&t.Task, tr.loop.now())
+			tr.loop.applyLifecycleEffects()
+		}
+	})
+}
+
+// askOwner sends the counts of an unfinished task to the peer that has forwarded it. It calls then under the lock, in a later event. Without
+// an answer, the owner may retry the task itself, so the retry is refused unless that peer is known to be gone.
+func (tr *taskRetries) askOwner(t *task, then func(refusal *mobulav1.ErrorValue)) {
+	l, m, spec := t.from.link, tr.lifecycle.Routing().Attempts(&t.Task), new(mobulav1.Submit)
+	if err := spec.UnmarshalVTUnsafe(t.raw); err != nil {
+		panic("invariant: decode a spec that was decoded before: " + err.Error())
+	}
+	m.Sequence = spec.GetSequence()
+	tr.loop.goBackground(func() {
+		reply, err := tr.peers.ask(tr.ctx, l, stateQuery(retryMethod, mustEncode(m)))
+		tr.loop.locked(func() {
+			if err == nil || l.saidGoodbye || tr.peers.deadThrough[l.node] >= max(1, l.epoch) {
+				then(reply.GetError())
+				return
+			}
+			then(notRetried(fmt.Sprintf("the connection to %s, which has sent it, has closed", l.name())))
+		})
+	})
+}
+
+// onQuery reports whether a peer's query announces a retry. If so, the caller must not send r.
+func (tr *taskRetries) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
+	if q.GetState().GetMethod() != retryMethod {
+		return false
+	}
+	answer := func(refusal *mobulav1.ErrorValue) {
+		r.Error = refusal
+		tr.queries.reply(s, r)
+	}
+	m := new(mobulav1.TaskAttempts)
+	if err := m.UnmarshalVT(q.GetState().GetRequest()); err != nil {
+		answer(badRequest("the announcement of a retry is malformed: " + err.Error()))
+		return true
+	}
+	e := s.link.forwarded[m.GetSequence()]
+	if e == nil || e.task == nil || e.task.actor() != nil {
+		answer(notRetried("its owner no longer waits for it"))
+		return true
+	}
+	if tr.lifecycle.Routing().RetryAnnounced(&e.task.Task, m); e.task.countedByPeer() {
+		tr.askOwner(e.task, answer)
+	} else {
+		answer(nil)
+	}
+	return true
+}
+
+// notRetried returns the error of a forwarded task whose retry is refused.
+func notRetried(why string) *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "an attempt of the task has failed, and this node does not retry the task because " + why,
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, Hint: "submit the task again",
+	}
+}
+
+// countedByPeer reports whether a peer has sent this run of a task, and so counts its attempts. That is not so for a reconstruction.
+func (t *task) countedByPeer() bool { return t.forwardedHere() && t.original() == t }
+
+// stateQuery returns a query that calls a method of a peer.
+func stateQuery(method string, request []byte) *mobulav1.Query {
+	return &mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}}}
+}
