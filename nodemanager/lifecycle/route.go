@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"math"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -232,8 +233,8 @@ func (a *Actor) TakesPeerCalls() bool {
 }
 
 // PeerCall is Call for a call from a remote node. a may be nil. The call is refused unless the actor takes such calls in the incarnation
-// that m names.
-func (r Routing) PeerCall(a *Actor, caller Caller, t *Task, m *mobulav1.Submit, now int64) bool {
+// that m names. earlier is an attempt of the same call that the actor's executor still has, or nil.
+func (r Routing) PeerCall(a *Actor, caller Caller, t, earlier *Task, m *mobulav1.Submit, now int64) bool {
 	r.m.now = now
 	if a == nil || !a.TakesPeerCalls() || a.incarnation != m.GetIncarnation() {
 		r.refuse(t)
@@ -244,7 +245,33 @@ func (r Routing) PeerCall(a *Actor, caller Caller, t *Task, m *mobulav1.Submit, 
 	if m.GetCallerRetries() {
 		retries = 1 // It is never used, because the call is returned instead.
 	}
-	return r.m.queueCall(a, caller, t, retries, now)
+	if earlier == nil {
+		return r.m.queueCall(a, caller, t, retries, now)
+	}
+	// The retry waits outside its caller's queue, because the earlier attempt may need a later call of that caller.
+	t.actor, t.retries, a.paused = a, retries, append(a.paused, t)
+	r.m.extra(t).pause.until = afterEarlierAttempt
+	r.m.extra(earlier).laterAttempts = append(r.m.extra(earlier).laterAttempts, t)
+	return true
+}
+
+// afterEarlierAttempt is the end of the pause of a call that waits for its earlier attempt.
+const afterEarlierAttempt = math.MaxInt64
+
+// AwaitsEarlierAttempt reports whether a peer's call waits until an earlier attempt of it has ended.
+func (t *Task) AwaitsEarlierAttempt() bool { return t.PausedUntil() == afterEarlierAttempt }
+
+// queueLaterAttempts queues the retries that have waited for a call that has just ended. The event that ends a call also sends the next calls.
+func (t *Task) queueLaterAttempts(now int64) {
+	for _, later := range t.Extra.laterAttempts {
+		if a := t.actor; later.AwaitsEarlierAttempt() && a.state != Dead {
+			later.unpause()
+			later.Ready = now
+			a.front.push(later)
+			a.waiting++
+		}
+	}
+	t.Extra.laterAttempts = nil
 }
 
 // CallerRetries reports whether a failed attempt of a call would be followed by another.
@@ -254,7 +281,7 @@ func (t *Task) CallerRetries() bool { return t.retries != 0 }
 func (r Routing) RefuseQueued(a *Actor, chosen func(*Task) bool, now int64) {
 	r.m.now = now
 	refused := false
-	for t := range a.Calls() {
+	for _, t := range slices.Collect(a.Calls()) { // A paused call leaves its list when it is refused.
 		if t.executor == nil && chosen(t) {
 			r.refuse(t)
 			refused = true

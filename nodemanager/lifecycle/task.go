@@ -107,6 +107,7 @@ type Extra struct {
 	remoteOwner     *RemoteOwner         // set if the task descends from a detached actor through a peer
 	interruption    *mobulav1.ErrorValue // why a call that awaits a new route was interrupted; nil if it has not started
 	returned        mobulav1.CallReturn  // why a peer's call goes back to that peer
+	laterAttempts   []*Task              // the retries of a peer's call that wait until this attempt has ended
 	suspected       int32                // see attempts
 	oomKills        int32
 	earlierAttempts uint32 // the attempts of a forwarded function task before it arrived
@@ -465,8 +466,11 @@ func (l *Machine) markDone(t *Task) {
 		panic("invariant: task " + t.Spec.Name + " ended twice")
 	}
 	t.phase = done
-	if t.PausedUntil() != 0 {
-		t.unpause()
+	if t.Extra != nil {
+		if t.PausedUntil() != 0 {
+			t.unpause()
+		}
+		t.queueLaterAttempts(l.now)
 	}
 	if t.missing > 0 {
 		t.stopAwaiting()

@@ -104,6 +104,18 @@ func (t *task) caller(m *mobulav1.Submit) lifecycle.Caller {
 	return c
 }
 
+// earlierAttempt returns an attempt of a peer's call that could run at the same time as t, or nil. It has come over a link that has closed.
+func (a *actor) earlierAttempt(t *task, m *mobulav1.Submit) *lifecycle.Task {
+	if m.GetCallAttempt() > 1 && a.Capacity() > 1 {
+		for _, call := range a.InFlight() {
+			if taskBehind(call).id() == t.id() && !call.Done() {
+				return call
+			}
+		}
+	}
+	return nil
+}
+
 // callerOf returns the caller of an unfinished call.
 func callerOf(call *lifecycle.Task) lifecycle.Caller {
 	t, m := taskBehind(call), new(mobulav1.Submit)

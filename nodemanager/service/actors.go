@@ -193,10 +193,11 @@ func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
 // callFromPeer queues a peer's call, or refuses it. The peer has checked that its client may call the actor.
 func (ab *actorTable) callFromPeer(a *actor, t *task, m *mobulav1.Submit) {
 	var callee *lifecycle.Actor
+	var earlier *lifecycle.Task
 	if a != nil && string(a.id[:]) == string(m.GetActorId()) { // The peer must learn what an alias stands for.
-		callee = &a.Actor
+		callee, earlier = &a.Actor, a.earlierAttempt(t, m)
 	}
-	if ab.lifecycle.Routing().PeerCall(callee, t.caller(m), &t.Task, m, ab.loop.now()) {
+	if ab.lifecycle.Routing().PeerCall(callee, t.caller(m), &t.Task, earlier, m, ab.loop.now()) {
 		ab.dir.Retain(a.handle)
 	}
 	ab.loop.applyLifecycleEffects()

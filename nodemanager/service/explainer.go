@@ -63,6 +63,8 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 		return fmt.Sprintf("%s: waits in process %d for its turn at actor %s, which is %v, with %d calls at its process", where, t.worker().pid(), t.actor(), t.actor().State(), len(t.actor().InFlight()))
 	case t.Run != 0 && t.blocks():
 		return fmt.Sprintf("%s: attempt %d waits in a get, in process %d", where, t.Attempt(), t.worker().pid())
+	case t.AwaitsEarlierAttempt():
+		return fmt.Sprintf("%s: attempt %d waits until an earlier attempt has ended at actor %s", where, t.Attempt(), t.actor())
 	case t.PausedUntil() != 0 && t.PausedUntil() <= ex.loop.now() && t.forwardedHere():
 		return fmt.Sprintf("%s: attempt %d waits until %s has counted it", where, t.Attempt(), t.from.link.name())
 	case t.PausedUntil() != 0:

@@ -18,6 +18,9 @@ func (h *history) checkStart(r *run) {
 		h.checkIncarnation(r)
 	case scenario.Call:
 		h.checkOrder(r)
+		if slices.ContainsFunc(x.runs, func(earlier *run) bool { return earlier.incarnation == r.incarnation && earlier.isRunning() }) {
+			h.report(attemptsOverlap, x, r, "%v starts while an earlier attempt still runs", r)
+		}
 		if runs := len(x.runs) + 1; runs > 1+x.op.Retries {
 			h.report(callRunsTooOften, x, r, "call %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
 		}

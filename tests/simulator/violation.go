@@ -16,6 +16,7 @@ const (
 	twoWithOneName   Symptom = "1: two live actors have one name"
 	outOfOrder       Symptom = "2: calls start out of order"
 	callRunsTooOften Symptom = "2: a call exceeds its retries"
+	attemptsOverlap  Symptom = "2: two attempts of a call overlap"
 	taskRunsTooOften Symptom = "2: a task exceeds its retries"
 	tooManyRestarts  Symptom = "2: an actor exceeds its restarts"
 	hasRun           Symptom = "2: work that is reported as not executed has run"
