@@ -24,6 +24,7 @@ type callRouter struct {
 	remote       *remoteObjects
 	remoteActors *remoteActors
 	locator      *actorLocator
+	specs        *specKeeper
 
 	byActor  map[routeKey]*route
 	byHandle map[*ownership.Object][]*route
@@ -145,6 +146,7 @@ func (cr *callRouter) remove(r *route) {
 		delete(cr.byHandle, r.handle)
 	}
 	cr.takeKill(r)
+	cr.specs.releaseIfUnused(r.actor)
 }
 
 // handleFreed removes the routes of a handle that has been freed. It is called for every object.

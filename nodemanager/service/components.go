@@ -245,7 +245,17 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote: n.remote,
 		latest: make(map[id.Actor]located),
 	}
+	n.specs = &specKeeper{
+		shared:  n.shared,
+		loop:    n.loop,
+		queries: n.queries,
+		actors:  n.actors,
+		peers:   n.peers,
+		asked:   make(map[*actor]*keptSpec),
+		kept:    make(map[specKey][]*actor),
+	}
 	n.router = &callRouter{
+		specs:        n.specs,
 		shared:       n.shared,
 		loop:         n.loop,
 		actors:       n.actors,
@@ -256,6 +266,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		byHandle:     make(map[*ownership.Object][]*route),
 	}
 	n.reconstruction = &reconstructor{
+		specs:     n.specs,
 		router:    n.router,
 		shared:    n.shared,
 		loop:      n.loop,

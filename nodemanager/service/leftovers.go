@@ -40,7 +40,7 @@ func (n *Node) Leftovers() string {
 		{"objects", n.dir.Len()}, {"sessions", len(maps.Collect(n.loop.allSessions()))}, {"jobs", len(slices.Collect(n.jobs.values()))}, {"actors", len(n.actors.sortedIDs())},
 		{"workers", len(n.workers.sortedIDs())}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
 		{"tracked values and downloads", n.locations.leftovers()}, {"holds at lenders", n.remote.leftovers()},
-		{"placement groups", groups}, {"routes", n.router.leftovers()},
+		{"placement groups", groups}, {"routes", n.router.leftovers()}, {"kept specs", n.specs.leftovers()},
 	} {
 		if c.count != 0 {
 			left = append(left, fmt.Sprintf("%d %s are left", c.count, c.what))

@@ -55,6 +55,7 @@ type Node struct {
 	streams        *streamRouter
 	actors         *actorTable
 	peers          *peerLinks
+	specs          *specKeeper
 	retries        *taskRetries
 	reachability   *reachabilityProber
 	shipper        *codeShipper

@@ -39,6 +39,8 @@ type peeringMethods struct {
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	returnCall      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	storeCode       func(*durableActors, *actor)
+	releaseSpec     func(*specKeeper, *actor)
+	repeatAtCreator func(*reconstructor, *link, *actor, []*task)
 	searchRoute     func(*callRouter, *route)
 	searchHandle    func(*ownerTransfers, *ownership.Object, *job, *link, *mobulav1.ErrorValue)
 	reserveAt       func(*placementGroups, *placementGroup, bundleplan.Effect)
@@ -73,6 +75,8 @@ func allPeeringMethods() peeringMethods {
 		returnTask:      (*remoteObjects).returnFunctionResult,
 		returnCall:      (*remoteObjects).returnCallResult,
 		storeCode:       (*durableActors).storeCodeNow,
+		releaseSpec:     (*specKeeper).releaseIfUnused,
+		repeatAtCreator: (*reconstructor).repeatAtCreator,
 		searchRoute:     (*callRouter).runSearch,
 		searchHandle:    (*ownerTransfers).startSearch,
 		reserveAt:       (*placementGroups).reserveAt,

@@ -32,6 +32,7 @@ type reconstructor struct {
 	actors    *actorTable
 	remote    *remoteObjects
 	router    *callRouter
+	specs     *specKeeper
 }
 
 // taskFinished retains or drops the lineage of a run that has finished. Awaited items that the run has not yielded fail. If the run's
@@ -73,6 +74,9 @@ func (rs *reconstructor) decideRetention(t *task) {
 			rs.dir.Retain(o)
 		}
 		rs.templates.retain(t.tmpl)
+		if a := original.actor(); a != nil && a.Remote() {
+			rs.specs.keep(a)
+		}
 	case reconstruction.Drop:
 		rs.releaseLineage(original, dropped)
 	case reconstruction.AlreadyRetained, reconstruction.NotNeeded, reconstruction.NotRepeatable, reconstruction.OverBudget:
@@ -104,6 +108,8 @@ func (rs *reconstructor) releaseLineage(t *task, dropped reconstruction.Lineage)
 	rs.templates.release(t.tmpl)
 	if a := t.actor(); a != nil && a.lineage.SpecRetained() {
 		rs.actors.dropSpec(a)
+	} else if a != nil && a.Remote() {
+		rs.peering.releaseSpec(rs.specs, a)
 	}
 }
 
@@ -222,7 +228,7 @@ func (rs *reconstructor) loss(t *task, x *reconstruction.Item, cause *mobulav1.E
 // canRunAgain reports whether a task's job, template and actor allow a reconstruction.
 func (rs *reconstructor) canRunAgain(t *task) bool {
 	a := rs.calleeOf(t)
-	return !t.tmpl.job.Ended() && t.tmpl.refused == nil && (a == nil || a.callable() || a.reconstructible())
+	return !t.tmpl.job.Ended() && t.tmpl.refused == nil && (a == nil || a.callable() || a.reconstructible() || rs.specs.where(a).link != nil)
 }
 
 // taskOfObject returns the original task whose result or item an object is, or nil.

@@ -11,11 +11,14 @@ import (
 
 // An actor that stopped when its last handle was dropped may have left results on another node. If those results are lost and the actor
 // had a restart left, its constructor runs again for a replacement actor. The replacement has a new id, repeats the calls, and stops when
-// they have finished.
+// they have finished. reconstruction_creator.go extends that to the calls of other nodes.
 
 // calleeOf returns the record at which to repeat a finished call, or nil for another task. The actor may have moved since the call.
 func (rs *reconstructor) calleeOf(t *task) *actor {
 	a := t.actor()
+	if own := rs.specs.where(a).own; own != nil && !a.handle.Live() {
+		a = own
+	}
 	if a == nil || !a.handle.Live() || t.tmpl.job.Ended() {
 		return a
 	}
@@ -26,6 +29,10 @@ func (rs *reconstructor) calleeOf(t *task) *actor {
 func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {
 	callee := a
 	if !a.callable() {
+		if l := rs.specs.where(a).link; l != nil {
+			rs.peering.repeatAtCreator(rs, l, a, runs)
+			return
+		}
 		s := rs.loop.internalSession(a.job)
 		defer rs.dir.SessionGone(s.id)
 		callee = rs.createReplacement(s, a)
@@ -36,6 +43,11 @@ func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {
 		}
 		return
 	}
+	rs.queueRepeated(a, callee, runs)
+}
+
+// queueRepeated queues the reconstructions of calls of a at callee, which is the same actor or its replacement.
+func (rs *reconstructor) queueRepeated(a, callee *actor, runs []*task) {
 	calls := make([]*lifecycle.Task, len(runs))
 	for i, t := range runs {
 		if callee != a {
@@ -53,7 +65,7 @@ func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {
 
 // createReplacement creates a replacement actor, whose handle the internal session s holds. It returns nil if that is not possible.
 func (rs *reconstructor) createReplacement(s *session, a *actor) *actor {
-	if !a.reconstructible() {
+	if !a.reconstructible() || a.job.Ended() {
 		return nil
 	}
 	var aid id.Actor

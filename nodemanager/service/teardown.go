@@ -127,6 +127,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		n.reborrower.linkEnded(l, cause)
 	}
 	n.locator.linkEnded(l)
+	n.specs.linkEnded(l)
 	n.router.linkEnded(l, cause)
 	if !l.saidGoodbye {
 		n.remoteActors.dropCallsOf(l)
