@@ -151,6 +151,9 @@ func (a Actor) Unreachable(why error) *mobulav1.ErrorValue {
 
 // Recorded is the death that the control plane has recorded for the actor.
 func (a Actor) Recorded(record *mobulav1.ActorRecord) *mobulav1.ErrorValue {
+	if record.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_KILLED {
+		return a.Killed()
+	}
 	message := record.GetCause().GetMessage()
 	if record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		return a.errorOf(mobulav1.ErrorReason_ERROR_REASON_UNSPECIFIED, "is dead: ", message)

@@ -59,7 +59,6 @@ type checkpointPuller interface {
 type remoteCaller interface {
 	callee(j *job, aid id.Actor, handle *ownership.Object, class string) *actor
 	queued(a *actor)
-	hasCalled(j *job, aid id.Actor) bool
 	kill(a *actor, m *mobulav1.KillActor)
 	killUpstream(s *session, m *mobulav1.KillActor, aid id.Actor) bool
 }
@@ -305,6 +304,7 @@ func (ab *actorTable) restart(a *actor) {
 	t := ab.tasks.newRestart(a)
 	if f := a.hostLoss.fence; f != nil {
 		f.delay(t)
+		ab.peering.killIfRecorded(ab, a, t)
 	}
 	ab.lifecycle.ScheduleRestart(&a.Actor, &t.Task, ab.loop.now())
 }
@@ -327,8 +327,9 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
-	if handle == nil && s.link == nil && !ab.router.hasCalled(s.job, aid) {
-		return nil // A job may kill only an actor whose handle it has got, or that it has called.
+	if handle == nil && s.link == nil && !m.GetFromHandle() {
+		ab.jobs.warn(s.job, fmt.Sprintf("actor %v was not killed, because this job has no handle of it; get the actor by its name, or upgrade the client", aid))
+		return nil
 	}
 	if a != nil { // Only this node knows what an alias stands for.
 		aid, handle, m.ActorId = a.id, a.handle, a.id[:]
@@ -338,6 +339,7 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 			if ab.router.kill(callee, m); !m.GetNoRestart() {
 				return nil
 			}
+			ab.peering.recordKill(ab, callee.id)
 		} else if callee != nil { // The id may be another node's alias of this node's actor.
 			a, aid, handle, m.ActorId = callee, callee.id, callee.handle, callee.id[:]
 		}

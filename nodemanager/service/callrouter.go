@@ -1,6 +1,7 @@
 package service
 
 import (
+	"fmt"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -20,6 +21,7 @@ import (
 type callRouter struct {
 	*shared
 	loop         *eventLoop
+	jobs         *jobTable
 	actors       *actorTable
 	remote       *remoteObjects
 	remoteActors *remoteActors
@@ -86,15 +88,6 @@ func (cr *callRouter) find(j *job, aid id.Actor) *route {
 		return r
 	}
 	return nil
-}
-
-// hasCalled reports whether a job has a route to an actor, or a link to the node on which this node has found the actor.
-func (cr *callRouter) hasCalled(j *job, aid id.Actor) bool {
-	if cr.cfg.Network == nil {
-		return false
-	}
-	_, found := cr.peering.recallActor(cr.locator, j, aid)
-	return found || cr.find(j, aid) != nil
 }
 
 // routesOf returns the routes whose calls hold a handle.
@@ -191,7 +184,7 @@ func (cr *callRouter) apply(r *route, found located) {
 	case found.death != nil:
 		cr.fail(r, found.death)
 	case found.unreachable != nil:
-		cr.takeKill(r)
+		cr.dropKill(r, found.unreachable.Error())
 		cr.lifecycle.Routing().Unreached(&r.Actor, r.Identity().Unreachable(found.unreachable), cr.loop.now())
 	case found.link != nil && found.link.session != nil:
 		cr.attach(r, found)
@@ -321,6 +314,13 @@ func (cr *callRouter) takeKill(r *route) *mobulav1.KillActor {
 	return m
 }
 
+// dropKill gives up the kill that has waited for a link, and warns the job's driver. A final kill needs no warning, because it is recorded.
+func (cr *callRouter) dropKill(r *route, why string) {
+	if m := cr.takeKill(r); m != nil && !m.GetNoRestart() {
+		cr.jobs.warn(r.job, fmt.Sprintf("actor %s was not killed for a restart, because it cannot be reached: %s; kill it again", r.actor, why))
+	}
+}
+
 // ofJob returns the routes of a job, in the order of their actors.
 func (cr *callRouter) ofJob(j *job) []*route {
 	var routes []*route
@@ -338,6 +338,8 @@ func (cr *callRouter) endJob(j *job) {
 	for _, r := range cr.ofJob(j) {
 		if l := cr.remote.upstreamOf(r.handle); l != nil && r.kill != nil {
 			cr.sendKill(r, l, r.kill)
+		} else {
+			cr.dropKill(r, "the job has ended before the actor was found")
 		}
 		cr.fail(r, j.EndError())
 	}

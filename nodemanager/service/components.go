@@ -255,6 +255,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		kept:    make(map[specKey][]*actor),
 	}
 	n.router = &callRouter{
+		jobs:         n.jobs,
 		specs:        n.specs,
 		shared:       n.shared,
 		loop:         n.loop,

@@ -178,8 +178,12 @@ func (n *Node) controlEffect(e *mobulav1.Effect) {
 		if len(k.EndActor.GetActorId()) != 16 {
 			return
 		}
-		if a := n.actors.get([16]byte(k.EndActor.GetActorId())); a != nil && a.Incarnation() == k.EndActor.GetIncarnation() {
-			n.actors.end(a, a.Identity().Stopped(k.EndActor.GetReason()), true)
+		switch a := n.actors.get([16]byte(k.EndActor.GetActorId())); {
+		case a == nil || a.Remote():
+		case a.Incarnation() == k.EndActor.GetIncarnation():
+			n.actors.kill(a, &mobulav1.KillActor{NoRestart: true})
+		case n.cfg.Network != nil: // The record was behind. A final kill also applies to a later incarnation.
+			n.peering.killIfRecorded(n.actors, a, nil)
 		}
 	case *mobulav1.Effect_EndJob:
 		if len(k.EndJob.GetJobId()) != 16 {

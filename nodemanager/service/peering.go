@@ -35,7 +35,8 @@ type peeringMethods struct {
 	prepareLink     func(*sessionServer, *link, *mobulav1.Hello) (*os.File, error)
 	copyProgram     func(*sessionServer, *link, *programNeededError) error
 	askForActor     func(*actorResolver, context.Context, *session, id.Node, *mobulav1.GetActor, *mobulav1.Reply) error
-	recallActor     func(*actorLocator, *job, id.Actor) (located, bool)
+	recordKill      func(*actorTable, id.Actor)
+	killIfRecorded  func(*actorTable, *actor, *task)
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	returnCall      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	storeCode       func(*durableActors, *actor)
@@ -71,7 +72,8 @@ func allPeeringMethods() peeringMethods {
 		prepareLink:     (*sessionServer).prepareLink,
 		copyProgram:     (*sessionServer).copyProgram,
 		askForActor:     (*actorResolver).askNodeForActor,
-		recallActor:     (*actorLocator).recall,
+		recordKill:      recordKill,
+		killIfRecorded:  killIfRecorded,
 		returnTask:      (*remoteObjects).returnFunctionResult,
 		returnCall:      (*remoteObjects).returnCallResult,
 		storeCode:       (*durableActors).storeCodeNow,

@@ -145,7 +145,7 @@ func (s *script) stop(op *scenario.Op, x *work) {
 				actor.stopped = now
 			}
 		}
-		s.process.send(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: x.id[:], NoRestart: op.Force})
+		s.process.send(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: x.id[:], NoRestart: op.Force, FromHandle: true})
 	case scenario.Cancel:
 		x.stopped = now
 		s.process.send(mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: oid[:], Force: op.Force})

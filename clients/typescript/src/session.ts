@@ -492,7 +492,7 @@ export class Session {
   }
 
   kill(actorId: Uint8Array, noRestart: boolean): void {
-    this.enqueue(FrameKind.KILL_ACTOR, toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart })));
+    this.enqueue(FrameKind.KILL_ACTOR, toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart, fromHandle: true })));
   }
 
   /** Sends a query to the node. It rejects if the reply is an error. */

@@ -626,7 +626,7 @@ def test_cancel_and_kill_are_sent_at_once(node, session):
     session.cancel(b"o" * 20, force=True, recursive=True)
     session.kill_actor(b"a" * 16)
     assert node.expect(_wire.CANCEL, pb.Cancel) == pb.Cancel(object_id=b"o" * 20, force=True, recursive=True)
-    assert node.expect(_wire.KILL_ACTOR, pb.KillActor) == pb.KillActor(actor_id=b"a" * 16, no_restart=True)
+    assert node.expect(_wire.KILL_ACTOR, pb.KillActor) == pb.KillActor(actor_id=b"a" * 16, no_restart=True, from_handle=True)
 
 
 def test_notices_are_told_to_a_driver_that_does_nothing(node):

@@ -189,7 +189,7 @@ func (s *Session) Cancel(o *Object, force, recursive bool) error {
 // Kill asks the node to end an actor.
 func (s *Session) Kill(a *Actor, noRestart bool) error {
 	aid := a.ID()
-	return s.tell(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: aid[:], NoRestart: noRestart})
+	return s.tell(mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: aid[:], NoRestart: noRestart, FromHandle: true})
 }
 
 // startQueryLocked appends a query to the connection, and returns the channel that gets its reply.

@@ -399,7 +399,7 @@ class Session(Connection):
 
     def kill_actor(self, actor_id: bytes, *, no_restart: bool = True) -> None:
         """Asks the node to kill an actor."""
-        self.post(frames.KILL_ACTOR, session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart).SerializeToString())
+        self.post(frames.KILL_ACTOR, session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart, from_handle=True).SerializeToString())
 
     # --- the end ----------------------------------------------------------------------------------------------------------------
     def close(self, reason: str = "closed by the program", timeout: float = 2.0, *, failure: str = "", exit_status_unknown: bool = False) -> None:
