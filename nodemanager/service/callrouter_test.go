@@ -21,10 +21,10 @@ func (w *world) awaitCalls(actor call, count int) {
 	})
 }
 
-// openLentHandle is like openRelayedHandle, but the third node has the handle straight from its owner.
-func openLentHandle(t *testing.T, change ...func(*mobulav1.Template)) *relayedHandle {
+// openLentHandle is like openPassedHandle, but the third node has the handle straight from its owner.
+func openLentHandle(t *testing.T, change ...func(*mobulav1.Template)) *passedHandle {
 	t.Helper()
-	c := &relayedHandle{threeNodes: openThreeNodes(t)}
+	c := &passedHandle{threeNodes: openThreeNodes(t)}
 	c.start("third")
 	c.start("middle")
 	middle := c.worker("middle")
@@ -35,7 +35,7 @@ func openLentHandle(t *testing.T, change ...func(*mobulav1.Template)) *relayedHa
 	return c
 }
 
-func TestAStreamThatComesBackToItsNodeGivesItsItemsBeforeItsEnd(t *testing.T) {
+func TestAStreamThatWaitedAtTheOwnerGivesItsItemsBeforeItsEnd(t *testing.T) {
 	t.Parallel()
 	c := openLentHandle(t)
 	third := c.worker("third")
@@ -52,9 +52,9 @@ func TestAStreamThatComesBackToItsNodeGivesItsItemsBeforeItsEnd(t *testing.T) {
 	c.end()
 }
 
-func TestCallsThatComeBackKeepTheirOrderIfAPeerAwaitsOneResult(t *testing.T) {
+func TestCallsThatWaitedAtTheOwnerKeepTheirOrderIfAPeerAwaitsOneResult(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openPassedHandle(t)
 	parent, running := c.start("third")
 	third := c.worker("third")
 	method := third.template(aMethod)
@@ -92,9 +92,9 @@ func TestCallsOfADetachedActorOutliveThePeerThatHasThem(t *testing.T) {
 	third.expectCallRuns(repeats, host)
 }
 
-// declineOnly makes a node handle, as one event, some items and then the decline of the only call that it has forwarded to an actor.
+// refuseOnly makes a node handle, as one event, some items and then the refusal of the only call that it has sent to an actor.
 // prepare is called first.
-func (w *world) declineOnly(actor call, prepare func(*Node, *task), items ...string) {
+func (w *world) refuseOnly(actor call, prepare func(*Node, *task), items ...string) {
 	w.locked(func(n *Node) {
 		t := taskBehind(n.router.byHandle[n.actors.get(actor.id).handle][0].InFlight()[0])
 		s := t.forwardedTo().session
@@ -113,13 +113,13 @@ func (w *world) declineOnly(actor call, prepare func(*Node, *task), items ...str
 	})
 }
 
-func TestACancelledCallDoesNotFailWithItsDecline(t *testing.T) {
+func TestACancelledCallDoesNotFailWithItsRefusal(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openPassedHandle(t)
 	third := c.worker("third")
 	called := third.submit(third.template(aMethod), on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
-	c.nodes["third"].declineOnly(c.actor, func(n *Node, t *task) {
+	c.nodes["third"].refuseOnly(c.actor, func(n *Node, t *task) {
 		t.Spec.CooperativeCancel = true // as for a Python method
 		n.tasks.cancel(t, false, false, cancelledByProgram)
 	})
@@ -128,21 +128,21 @@ func TestACancelledCallDoesNotFailWithItsDecline(t *testing.T) {
 	}
 }
 
-func TestADeclineDoesNotOvertakeTheItemsOfItsStream(t *testing.T) {
+func TestARefusalDoesNotOvertakeTheItemsOfItsStream(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openPassedHandle(t)
 	third := c.worker("third")
 	stream := third.submit(third.template(aMethod, options(func(o *mobulav1.Options) { o.Streaming = true })), on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
-	c.nodes["third"].declineOnly(c.actor, func(*Node, *task) {}, "item")
+	c.nodes["third"].refuseOnly(c.actor, func(*Node, *task) {}, "item")
 	if got := third.result(stream, 1); got != "item" {
 		t.Errorf("the stream gives %q", got)
 	}
 }
 
-func TestTheSecondPeerOfARouteGetsALaterResultOfACallThatComesBack(t *testing.T) {
+func TestTheOwnerOfAnActorGetsALaterResultOfACallThatItHasRefused(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openPassedHandle(t)
 	middle, third := c.worker("middle"), c.worker("third")
 	called := third.submit(third.template(aMethod, returns(2)), on(c.actor))
 	c.nodes["middle"].awaitCalls(c.actor, 1)
@@ -152,4 +152,26 @@ func TestTheSecondPeerOfARouteGetsALaterResultOfACallThatComesBack(t *testing.T)
 	host.done(host.executes(called), "first", "second")
 	middle.silenceOrResult()
 	middle.expectValue(called.object(1), "second")
+}
+
+func TestAnExceptionOnAnotherNodeIsRetriedByTheCallersNode(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere)
+	d := here.driver()
+	actor := d.submit(d.template(anActor, options(farActor)))
+	host := there.worker()
+	host.done(host.executes(actor), "made")
+	d.result(actor, 0)
+	method := d.template(aMethod, options(func(o *mobulav1.Options) {
+		o.MaxTaskRetries, o.RetryExceptions, o.RetryExceptionNames, o.RetryDelayNs = new(int32(1)), true, []string{"ValueError"}, new(int64(0))
+	}))
+	for name, attempts := range map[string]uint32{"ValueError": 2, "KeyError": 1} {
+		called := d.submit(method, on(actor))
+		for attempt := range attempts {
+			host.failed(host.executesAttempt(called, attempt+1), name)
+		}
+		if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED); e.GetAttempt() != attempts {
+			t.Errorf("%s is the error of attempt %d", name, e.GetAttempt())
+		}
+	}
 }

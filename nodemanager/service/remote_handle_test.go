@@ -8,17 +8,17 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
-// relayedHandle is an actor that the middle node owns, and that will run on the third node. Only the worker of the third node holds the
+// passedHandle is an actor that the middle node owns, and that will run on the third node. Only the worker of the third node holds the
 // handle, which it has borrowed through the driver's node. The constructor waits for its argument.
-type relayedHandle struct {
+type passedHandle struct {
 	*threeNodes
 	actor    call
 	argument *mobulav1.Execute
 }
 
-func openRelayedHandle(t *testing.T) *relayedHandle {
+func openPassedHandle(t *testing.T) *passedHandle {
 	t.Helper()
-	c := &relayedHandle{threeNodes: openThreeNodes(t)}
+	c := &passedHandle{threeNodes: openThreeNodes(t)}
 	parent, e := c.start("middle")
 	middle := c.worker("middle")
 	argument := middle.submit(middle.template(aFunction, only("middle")))
@@ -37,7 +37,7 @@ func openRelayedHandle(t *testing.T) *relayedHandle {
 }
 
 // construct starts the constructor, and returns the worker that runs it.
-func (c *relayedHandle) construct() (*peer, *mobulav1.Execute) {
+func (c *passedHandle) construct() (*peer, *mobulav1.Execute) {
 	c.worker("middle").done(c.argument, "argument")
 	host := c.nodes["third"].worker()
 	execute := host.executes(c.actor)
@@ -45,7 +45,7 @@ func (c *relayedHandle) construct() (*peer, *mobulav1.Execute) {
 }
 
 // dropHandle releases the last handle, and checks that all nodes free it while the job still runs.
-func (c *relayedHandle) dropHandle() {
+func (c *passedHandle) dropHandle() {
 	c.worker("third").release(c.actor.object(0))
 	for _, w := range c.nodes {
 		w.awaitHandleFreed(c.actor.object(0))
@@ -74,9 +74,9 @@ func (p *peer) expectCallRuns(called call, host *peer) {
 	}
 }
 
-func TestARelayedHandleIsFreedAfterItsActorStartsOnTheBorrower(t *testing.T) {
+func TestAPassedHandleIsFreedAfterItsActorStartsOnTheBorrower(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openPassedHandle(t)
 	host, e := c.construct()
 	host.done(e, "made")
 	c.nodes["middle"].awaitHandleFreed(c.actor.object(0))
@@ -85,12 +85,12 @@ func TestARelayedHandleIsFreedAfterItsActorStartsOnTheBorrower(t *testing.T) {
 	c.dropHandle()
 }
 
-func TestARelayedHandleIsHeldWhileCallsGoThroughItsLender(t *testing.T) {
+func TestAPassedHandleIsFreedAfterACallThatWaitedForAnArgument(t *testing.T) {
 	t.Parallel()
 	for name, cancelled := range map[string]bool{"the call runs": false, "the call is cancelled": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := openRelayedHandle(t)
+			c := openPassedHandle(t)
 			third := c.worker("third")
 			argument := third.submit(third.template(aFunction, only("third")))
 			running := third.executes(argument)
@@ -112,9 +112,9 @@ func TestARelayedHandleIsHeldWhileCallsGoThroughItsLender(t *testing.T) {
 	}
 }
 
-func TestTheOwnerKillsAnActorWhoseNodeHasARelayedHandle(t *testing.T) {
+func TestTheOwnerKillsAnActorWhoseNodeHasAPassedHandle(t *testing.T) {
 	t.Parallel()
-	c := openRelayedHandle(t)
+	c := openPassedHandle(t)
 	middle := c.worker("middle")
 	middle.hold(c.actor.object(0))
 	host, e := c.construct()
