@@ -240,6 +240,14 @@ func (p *Pool) serve(ch *Channel) {
 	})
 }
 
+// IsDead reports whether an epoch of a node was declared dead.
+func (p *Pool) IsDead(node id.Node, epoch uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	other := p.peers[node]
+	return other != nil && other.deadThrough >= max(1, epoch)
+}
+
 // DeclareDead closes the connection to a node if its epoch is at most through, and refuses those epochs from now on. It returns false if
 // that was known already.
 func (p *Pool) DeclareDead(node id.Node, through uint64, why error) bool {

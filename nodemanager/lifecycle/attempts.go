@@ -48,7 +48,7 @@ func (t *Task) HasRunHere() bool {
 	return t.attempt > 1+t.Extra.earlierAttempts || t.Extra.begun
 }
 
-// SetRetries sets the retries that a reconstruction has left. It must be called after Init.
+// SetRetries sets the retries that a reconstruction or a replay has left. It must be called after Init.
 func (t *Task) SetRetries(left int32) { t.retries = left }
 
 // RetriesUsed returns how many of its retries a task has used. It is 0 if they have no limit, or if the task was stopped.

@@ -274,8 +274,8 @@ func (t *Task) queueLaterAttempts(now int64) {
 	t.Extra.laterAttempts = nil
 }
 
-// CallerRetries reports whether a failed attempt of a call would be followed by another.
-func (t *Task) CallerRetries() bool { return t.retries != 0 }
+// HasRetries reports whether a failed attempt would be followed by another.
+func (t *Task) HasRetries() bool { return t.retries != 0 }
 
 // RefuseQueued returns the queued calls for which chosen is true to the remote nodes that have sent them.
 func (r Routing) RefuseQueued(a *Actor, chosen func(*Task) bool, now int64) {

@@ -129,7 +129,7 @@ func TestACallOnAClosedLinkUsesARetryOnlyOnceItsActorIsFound(t *testing.T) {
 		t.Fatal("a call has failed before its actor's fate is known")
 	}
 	r.route(1)
-	if r.expectSent(1); once.outcome != linkClosed || twice.CallerRetries() {
+	if r.expectSent(1); once.outcome != linkClosed || twice.HasRetries() {
 		t.Errorf("the first call has the outcome %v, and the second has %d retries", once.outcome, twice.retries)
 	}
 }

@@ -32,6 +32,7 @@ type actorTable struct {
 	objects   *objectTable
 	templates *templateTable
 	tasks     *taskTable
+	kills     *killRecords
 
 	remote         checkpointPuller
 	lineageRecords recordRevoker
@@ -304,7 +305,7 @@ func (ab *actorTable) restart(a *actor) {
 	t := ab.tasks.newRestart(a)
 	if f := a.hostLoss.fence; f != nil {
 		f.delay(t)
-		ab.peering.killIfRecorded(ab, a, t)
+		ab.killIfRecorded(a, t)
 	}
 	ab.lifecycle.ScheduleRestart(&a.Actor, &t.Task, ab.loop.now())
 }
@@ -339,7 +340,7 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 			if ab.router.kill(callee, m); !m.GetNoRestart() {
 				return nil
 			}
-			ab.peering.recordKill(ab, callee.id)
+			ab.peering.recordKill(ab.kills, callee.id, ab.durable.forget)
 		} else if callee != nil { // The id may be another node's alias of this node's actor.
 			a, aid, handle, m.ActorId = callee, callee.id, callee.handle, callee.id[:]
 		}
@@ -370,6 +371,21 @@ func (ab *actorTable) kill(a *actor, m *mobulav1.KillActor) {
 	a.noteKill(!m.GetNoRestart())
 	ab.lifecycle.KillActor(&a.Actor, a.Identity().Killed(), !m.GetNoRestart(), ab.loop.now())
 	ab.loop.applyLifecycleEffects()
+}
+
+// killIfRecorded kills an actor that this node owns or hosts if its record has a kill. restart is a constructor that waits for that, or nil.
+func (ab *actorTable) killIfRecorded(a *actor, restart *task) {
+	if restart != nil {
+		restart.Await()
+	}
+	ab.peering.checkKill(ab.kills, a.id, func(killed bool) {
+		if killed {
+			ab.kill(a, &mobulav1.KillActor{NoRestart: true})
+		} else if restart != nil {
+			ab.lifecycle.ArgResolved(&restart.Task, false, ab.loop.now())
+			ab.loop.applyLifecycleEffects()
+		}
+	})
 }
 
 // dropFromWorker tells a worker to drop a dead actor, which cancels the contexts of the actor's running calls. If those calls do not return in

@@ -162,7 +162,13 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		objects: n.objects,
 		workers: n.workers,
 	}
+	n.kills = &killRecords{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+	}
 	n.actors = &actorTable{
+		kills:       n.kills,
 		shared:      n.shared,
 		loop:        n.loop,
 		recorder:    n.recorder,
@@ -181,13 +187,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		jobs:        n.jobs,
 		unavailable: make(map[id.Node]string),
 		bulk:        make(map[id.Node]bulkClient),
-	}
-	n.retries = &taskRetries{
-		shared:  n.shared,
-		loop:    n.loop,
-		queries: n.queries,
-		tasks:   n.tasks,
-		peers:   n.peers,
 	}
 	n.reachability = &reachabilityProber{
 		shared:   n.shared,
@@ -267,6 +266,8 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		byHandle:     make(map[*ownership.Object][]*route),
 	}
 	n.reconstruction = &reconstructor{
+		queries:   n.queries,
+		peers:     n.peers,
 		specs:     n.specs,
 		router:    n.router,
 		shared:    n.shared,
@@ -365,6 +366,14 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		recorder: n.recorder,
 		jobs:     n.jobs,
 		barrier:  n.barrier,
+	}
+	n.retries = &taskRetries{
+		shared:         n.shared,
+		loop:           n.loop,
+		queries:        n.queries,
+		tasks:          n.tasks,
+		peers:          n.peers,
+		lineageRecords: n.lineageRecords,
 	}
 	n.resolver = &actorResolver{
 		shared:       n.shared,

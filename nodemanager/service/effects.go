@@ -183,7 +183,7 @@ func (n *Node) controlEffect(e *mobulav1.Effect) {
 		case a.Incarnation() == k.EndActor.GetIncarnation():
 			n.actors.kill(a, &mobulav1.KillActor{NoRestart: true})
 		case n.cfg.Network != nil: // The record was behind. A final kill also applies to a later incarnation.
-			n.peering.killIfRecorded(n.actors, a, nil)
+			n.actors.killIfRecorded(a, nil)
 		}
 	case *mobulav1.Effect_EndJob:
 		if len(k.EndJob.GetJobId()) != 16 {

@@ -22,6 +22,7 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.tasks.finish(taskBehind(e.Task), e.Executor, 0)
 	case lifecycle.Retry:
 		n.activity.onRetry(taskBehind(e.Task), e)
+		n.lineageRecords.onRetry(taskBehind(e.Task))
 	case lifecycle.Unassign:
 		t, w := taskBehind(e.Task), workerBehind(e.Executor)
 		if e.StillRunning {

@@ -23,7 +23,7 @@ const lineageValueMax = 4 << 10
 //
 // Invariants:
 //   - An object gets a record only if every object of this node that the record refers to has one.
-//   - A task that has failed or was cancelled has no record, so it never runs again.
+//   - A task that has failed, was cancelled or has no retries left has no record of its spec, so it never runs again.
 //   - The records of a job count against the job's lineage budget.
 //
 // Recording is best effort: refs are also sent if their objects have no record. load and fetch run without the lock.
@@ -78,6 +78,15 @@ func (lr *lineageRecords) recordTask(t *task) {
 			lr.revoke(t.tmpl.job, o.ID)
 		case v.Size > lineageValueMax:
 			lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax)
+		}
+	}
+}
+
+// onRetry revokes the records of a task that has used its last retry, because a new owner would run the task once more.
+func (lr *lineageRecords) onRetry(t *task) {
+	if j := t.tmpl.job; j.lineage.records.Len() > 0 && t.actor() == nil && !t.HasRetries() {
+		for o := range t.results {
+			lr.revoke(j, o.ID)
 		}
 	}
 }
@@ -177,6 +186,6 @@ func ownedHere(j *job, o *ownership.Object) bool {
 
 // repeatable reports whether a new owner could run a task again from its spec.
 func (t *task) repeatable() bool {
-	return t.raw != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !t.forwardedHere() && t.MayRunAgain() && t.Stream() == nil &&
+	return t.raw != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !t.forwardedHere() && t.HasRetries() && t.Stream() == nil &&
 		t.Stopped() == nil && t.extras().Deadline == 0
 }

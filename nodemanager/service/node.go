@@ -53,10 +53,9 @@ type Node struct {
 	timeLimits     *timeLimiter
 	tasks          *taskTable
 	streams        *streamRouter
+	kills          *killRecords
 	actors         *actorTable
 	peers          *peerLinks
-	specs          *specKeeper
-	retries        *taskRetries
 	reachability   *reachabilityProber
 	shipper        *codeShipper
 	groupSearch    *groupSearch
@@ -64,6 +63,7 @@ type Node struct {
 	remote         *remoteObjects
 	remoteActors   *remoteActors
 	locator        *actorLocator
+	specs          *specKeeper
 	router         *callRouter
 	reconstruction *reconstructor
 	spillback      *spillback
@@ -76,6 +76,7 @@ type Node struct {
 	collector      *handleCollector
 	barrier        *commitBarrier
 	lineageRecords *lineageRecords
+	retries        *taskRetries
 	resolver       *actorResolver
 	names          *nameReclaimer
 	orphanRouter   *orphanRouter

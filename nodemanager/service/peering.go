@@ -35,8 +35,8 @@ type peeringMethods struct {
 	prepareLink     func(*sessionServer, *link, *mobulav1.Hello) (*os.File, error)
 	copyProgram     func(*sessionServer, *link, *programNeededError) error
 	askForActor     func(*actorResolver, context.Context, *session, id.Node, *mobulav1.GetActor, *mobulav1.Reply) error
-	recordKill      func(*actorTable, id.Actor)
-	killIfRecorded  func(*actorTable, *actor, *task)
+	recordKill      func(*killRecords, id.Actor, func(id.Actor))
+	checkKill       func(*killRecords, id.Actor, func(bool))
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	returnCall      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	storeCode       func(*durableActors, *actor)
@@ -72,8 +72,8 @@ func allPeeringMethods() peeringMethods {
 		prepareLink:     (*sessionServer).prepareLink,
 		copyProgram:     (*sessionServer).copyProgram,
 		askForActor:     (*actorResolver).askNodeForActor,
-		recordKill:      recordKill,
-		killIfRecorded:  killIfRecorded,
+		recordKill:      (*killRecords).record,
+		checkKill:       (*killRecords).check,
 		returnTask:      (*remoteObjects).returnFunctionResult,
 		returnCall:      (*remoteObjects).returnCallResult,
 		storeCode:       (*durableActors).storeCodeNow,

@@ -17,6 +17,7 @@ type (
 	channelPool interface {
 		open(ctx context.Context, node id.Node, address string) (linkChannel, error)
 		DeclareDead(node id.Node, through uint64, why error) bool
+		IsDead(node id.Node, epoch uint64) bool
 		Forget(gone func(id.Node) bool)
 	}
 	linkChannel interface {

@@ -39,6 +39,9 @@ func (pl *peerLinks) onNodeRecord(r *mobulav1.NodeRecord) {
 // forgetDeaths forgets the dead epochs of the nodes whose records the control plane has pruned.
 func (pl *peerLinks) forgetDeaths(pruned func(id.Node) bool) { pl.channels.Forget(pruned) }
 
+// isDead reports whether the peer of a link is known to be dead.
+func (pl *peerLinks) isDead(l *link) bool { return pl.channels.IsDead(l.node, l.channel.PeerEpoch()) }
+
 // checkChannel returns an error if a link must not open, because its channel has ended or this node's lease is over.
 func (pl *peerLinks) checkChannel(l *link) error {
 	if pl.lease.isOverAt(pl.loop.now()) {

@@ -26,10 +26,12 @@ import (
 type reconstructor struct {
 	*shared
 	loop      *eventLoop
+	queries   *queryServer
 	objects   *objectTable
 	templates *templateTable
 	tasks     *taskTable
 	actors    *actorTable
+	peers     *peerLinks
 	remote    *remoteObjects
 	router    *callRouter
 	specs     *specKeeper

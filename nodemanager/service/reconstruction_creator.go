@@ -17,7 +17,7 @@ func (rs *reconstructor) repeatAtCreator(l *link, a *actor, runs []*task) {
 	}
 	aid := a.id
 	rs.loop.goBackground(func() {
-		reply, _ := rs.specs.peers.ask(rs.ctx, l, stateQuery(calleeMethod, aid[:])) // Without an answer, the link has closed.
+		reply, _ := rs.peers.ask(rs.ctx, l, stateQuery(calleeMethod, aid[:])) // Without an answer, the link has closed.
 		rs.loop.locked(func() {
 			callee := rs.borrowCallee(l, a, reply.GetState())
 			var waiting []*task
@@ -73,6 +73,6 @@ func (rs *reconstructor) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Repl
 		markShared(a.job, s.job, []*ownership.Object{a.handle})
 		r.State = a.id[:]
 	}
-	rs.specs.queries.reply(s, r)
+	rs.queries.reply(s, r)
 	return true
 }

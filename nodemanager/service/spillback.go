@@ -182,7 +182,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		m.ActorId = a.id[:] // The caller may have used an alias, which only this node knows.
 		m.Caller, m.Incarnation = callerNumber(t.caller(m)), a.Route()
-		m.CallAttempt, m.CallerRetries = t.Attempt(), t.CallerRetries()
+		m.CallAttempt, m.CallerRetries = t.Attempt(), t.HasRetries()
 	}
 	sb.actors.announceAliases(l, t.refs[t.Args:])
 	markShared(t.tmpl.job, l.job, t.refs) // The called actor may belong to another job.

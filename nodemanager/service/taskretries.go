@@ -19,6 +19,8 @@ type taskRetries struct {
 	queries *queryServer
 	tasks   *taskTable
 	peers   *peerLinks
+
+	lineageRecords *lineageRecords
 }
 
 // announce starts the retry of a paused task once its owner has counted it, or else fails the task.
@@ -49,7 +51,7 @@ func (tr *taskRetries) askOwner(t *task, then func(refusal *mobulav1.ErrorValue)
 	tr.loop.goBackground(func() {
 		reply, err := tr.peers.ask(tr.ctx, l, stateQuery(retryMethod, mustEncode(m)))
 		tr.loop.locked(func() {
-			if err == nil || l.saidGoodbye || tr.peers.deadThrough[l.node] >= max(1, l.epoch) {
+			if err == nil || l.saidGoodbye || tr.peers.isDead(l) {
 				then(reply.GetError())
 				return
 			}
@@ -77,7 +79,8 @@ func (tr *taskRetries) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply)
 		answer(notRetried("its owner no longer waits for it"))
 		return true
 	}
-	if tr.lifecycle.Routing().RetryAnnounced(&e.task.Task, m); e.task.countedByPeer() {
+	tr.lifecycle.Routing().RetryAnnounced(&e.task.Task, m)
+	if tr.lineageRecords.onRetry(e.task); e.task.countedByPeer() {
 		tr.askOwner(e.task, answer)
 	} else {
 		answer(nil)

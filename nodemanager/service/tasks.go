@@ -453,7 +453,9 @@ func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt u
 	t := &task{first: ownership.Object{ID: id.Task(m.GetTaskId()).Object(0)}, tmpl: tmpl, from: s, raw: spec, submitted: ts.loop.now()}
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
-	t.SetAttempt(attempt)
+	if t.SetAttempt(attempt); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() > 0 {
+		t.SetRetries(t.MaxRetries() - 1) // The lost owner has used the first attempt.
+	}
 	if ts.enter(s, t, 0) != nil {
 		return nil
 	}
