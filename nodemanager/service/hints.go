@@ -60,7 +60,7 @@ func (a *actor) whyNotReconstructed(t *task) string {
 	case !a.Remote() && !a.MayRestart():
 		return dead + errorreason.RestartsHint(a.tmpl.options.GetMaxRestarts(), true)
 	case !a.handle.Live():
-		return t.tmpl.name + " cannot be called again because this node has no handle to its actor; " + keepHandle
+		return t.tmpl.name + " cannot be called again because this node has no handle to its actor; " + keepHandle + ", and leave it a restart"
 	default:
 		return dead + "create the actor again, and call the method again"
 	}

@@ -35,6 +35,7 @@ func (w *world) awaitLinks(job id.Job, want int) {
 
 // openDialing returns a node whose connections the test accepts.
 func openDialing(t *testing.T) (*world, dialRecorder) {
+	t.Helper()
 	network := dialRecorder{t, make(chan net.Conn)}
 	return open(t, func(c *Config) { c.Network = network }), network
 }
