@@ -127,7 +127,9 @@ func (dn *drainer) leaveWhenIdle() {
 			return // the node is closing
 		}
 		dn.loop.locked(dn.mover.check)
-		dn.durable.prepareDrain(dn.ctx)
+		if keepsDetached(dn.shared) {
+			dn.peering.prepareDrain(dn.durable, dn.ctx)
+		}
 		idle := false
 		dn.loop.locked(func() { idle = dn.mayLeave(values, size) })
 		if first {

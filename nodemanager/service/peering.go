@@ -16,7 +16,9 @@ import (
 type peeringMethods struct {
 	openRemoteJob   func(*sessionServer, *session, *mobulav1.Hello, *os.File) error
 	openLink        func(*peerLinks, *link) *link
-	pull            func(*locationTracker, *ownership.Object, func())
+	pull            func(*remoteObjects, *ownership.Object, func()) bool
+	holdReleased    func(*locationTracker, id.Object)
+	prepareDrain    func(*durableActors, context.Context)
 	forward         func(*spillback, *link, *task)
 	forwardExcess   func(*spillback, *scheduler.Class)
 	decideRetention func(*reconstructor, *task)
@@ -53,7 +55,9 @@ func allPeeringMethods() peeringMethods {
 	return peeringMethods{
 		openRemoteJob:   (*sessionServer).openRemoteJob,
 		openLink:        (*peerLinks).startDial,
-		pull:            (*locationTracker).pull,
+		pull:            (*remoteObjects).pullRemote,
+		holdReleased:    (*locationTracker).holdReleased,
+		prepareDrain:    (*durableActors).prepareDrain,
 		forward:         (*spillback).forward,
 		forwardExcess:   (*spillback).forwardExcess,
 		decideRetention: (*reconstructor).decideRetention,

@@ -26,10 +26,15 @@ func (ro *remoteObjects) pull(o *ownership.Object, then func()) bool {
 	if x == nil || o.Value() == nil || !o.Value().Stored || x.failure != nil {
 		return ro.storage.verifySpilled(o, then)
 	}
+	return ro.peering.pull(ro, o, then)
+}
+
+// pullRemote is pull for a value that is stored on another node.
+func (ro *remoteObjects) pullRemote(o *ownership.Object, then func()) bool {
 	if ro.cacheHit(o) {
 		return false
 	}
-	ro.peering.pull(ro.locations, o, then)
+	ro.locations.pull(o, then)
 	return true
 }
 
