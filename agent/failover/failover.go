@@ -160,6 +160,9 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, reply any, op
 		case <-ctx.Done():
 			return c.explain(err)
 		}
+		if backoff.MustStop(ctx) {
+			return c.explain(err)
+		}
 	}
 }
 

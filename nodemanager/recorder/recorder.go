@@ -262,7 +262,7 @@ func (r *Recorder) send(batch []entry) ([]*mobulav1.CommandResult, *mobulav1.Err
 		if r.sender.LeaseIsOver() {
 			return nil, unavailable("the node's lease has expired", mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED)
 		}
-		ctx, cancel := context.WithTimeout(r.ctx, attemptTimeout)
+		ctx, cancel := context.WithTimeout(backoff.StopWhen(r.ctx, r.sender.LeaseIsOver), attemptTimeout)
 		resp, err := r.client.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: m})
 		cancel()
 		switch {
