@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -171,11 +172,22 @@ func (a *actor) takeCauseKind(final bool) mobulav1.CauseKind {
 
 // newRemoteActor returns a record of an actor that another node owns.
 func newRemoteActor(aid id.Actor, j *job, handle *ownership.Object, class string) *actor {
-	a := &actor{id: aid, job: j, handle: handle, tmpl: &template{
-		job: j, name: class, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: &mobulav1.Template{Class: class}, options: new(mobulav1.Options),
-	}}
+	a := &actor{id: aid, job: j, handle: handle, tmpl: remoteTemplate(j, class, class)}
 	a.InitRemote(a)
 	return a
+}
+
+// remoteTemplate returns what stands for the template of a remote actor.
+func remoteTemplate(j *job, name, class string) *template {
+	return &template{job: j, name: name, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: &mobulav1.Template{Class: class}, options: new(mobulav1.Options)}
+}
+
+// lacksClass reports whether the record of a remote actor was created by a frame that names no class, such as a kill.
+func (a *actor) lacksClass() bool { return a.Remote() && a.tmpl.name == "" }
+
+// learnClass gives such a record the class that a lookup has found.
+func (a *actor) learnClass(class string) {
+	a.tmpl = remoteTemplate(a.job, cmp.Or(class, "actor"), class)
 }
 
 // learnIdentity records the id and the name that a remote actor's own node has reported.

@@ -121,13 +121,14 @@ func (ab *actorTable) claimResult(a *actor, r *mobulav1.CommandResult, failed *m
 }
 
 // nameHolder returns the actor that has a name. It returns nil if that actor is dead or about to die, which the control plane learns soon.
+// It also returns nil if the actor must be looked up first.
 func (ab *actorTable) nameHolder(actorID []byte) *lifecycle.Actor {
 	aid, err := id.FromBytes[id.Actor](actorID)
 	if err != nil {
 		return nil
 	}
 	a := ab.byID[aid]
-	if a == nil || a.ending() {
+	if a == nil || a.ending() || a.lacksClass() {
 		return nil
 	}
 	return &a.Actor

@@ -129,9 +129,12 @@ func (ar *actorResolver) findHolder(j *job, q *mobulav1.GetActor, then func()) {
 		r := new(mobulav1.Reply)
 		_ = ar.find(s, q, r) // Without a holder, the caller claims the name again.
 		ar.loop.locked(func() {
-			if aid, err := id.FromBytes[id.Actor](r.GetActor().GetActorId()); err == nil && ar.actors.get(aid) == nil {
-				if handle := ar.dir.Lookup(aid.Object(0)); handle != nil {
+			if aid, err := id.FromBytes[id.Actor](r.GetActor().GetActorId()); err == nil {
+				if handle := ar.dir.Lookup(aid.Object(0)); handle != nil && ar.actors.get(aid) == nil {
 					ar.remoteActors.add(aid, handle, r.GetActor().GetClass())
+				}
+				if a := ar.actors.get(aid); a != nil && a.lacksClass() {
+					a.learnClass(r.GetActor().GetClass())
 				}
 			}
 			then()
