@@ -22,7 +22,9 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.tasks.finish(taskBehind(e.Task), e.Executor, 0)
 	case lifecycle.Retry:
 		n.activity.onRetry(taskBehind(e.Task), e)
-		n.lineageRecords.onRetry(taskBehind(e.Task))
+		if t := taskBehind(e.Task); t.tmpl.job.lineage.records.Len() > 0 {
+			n.peering.revokeRetried(n.lineageRecords, t)
+		}
 	case lifecycle.Unassign:
 		t, w := taskBehind(e.Task), workerBehind(e.Executor)
 		if e.StillRunning {

@@ -84,7 +84,7 @@ func (lr *lineageRecords) recordTask(t *task) {
 
 // onRetry revokes the records of a task that has used its last retry, because a new owner would run the task once more.
 func (lr *lineageRecords) onRetry(t *task) {
-	if j := t.tmpl.job; j.lineage.records.Len() > 0 && t.actor() == nil && !t.HasRetries() {
+	if j := t.tmpl.job; t.actor() == nil && !t.HasRetries() {
 		for o := range t.results {
 			lr.revoke(j, o.ID)
 		}

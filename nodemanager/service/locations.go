@@ -105,9 +105,11 @@ func (lt *locationTracker) track(o *ownership.Object) *trackedValue {
 // forget removes the record of a value. Its pull is cancelled, and the peers that wait for a source are refused.
 func (lt *locationTracker) forget(oid id.Object) {
 	if t := lt.byID[oid]; t != nil {
-		lt.apply(t, t.state.Close())
+		lt.peering.forgetLocation(lt, t)
 	}
 }
+
+func (lt *locationTracker) forgetTracked(t *trackedValue) { lt.apply(t, t.state.Close()) }
 
 // objectFreed removes the record of an object that nobody holds.
 func (lt *locationTracker) objectFreed(o *ownership.Object) {

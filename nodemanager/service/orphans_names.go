@@ -49,7 +49,7 @@ func (nr *nameReclaimer) replaceOrphan(j *job, holder id.Actor, then func(replac
 		return
 	}
 	nr.loop.goBackground(func() {
-		replaced := nr.replaceElsewhere(j, holder)
+		replaced := nr.peering.replaceOrphan(nr, j, holder)
 		nr.loop.locked(func() { then(replaced) })
 	})
 }
@@ -128,7 +128,7 @@ func (nr *nameReclaimer) onClientQuery(s *session, q *mobulav1.Query, r *mobulav
 		}
 		outcome := holderUnknown
 		if nr.loop.locked(func() { outcome = nr.replaceHere(s.job.id, holder) }); outcome == holderUnknown && nr.cfg.Network != nil {
-			nr.replaceElsewhere(s.job, holder)
+			nr.peering.replaceOrphan(nr, s.job, holder)
 		}
 		return nil
 	})

@@ -17,7 +17,11 @@ type peeringMethods struct {
 	openRemoteJob   func(*sessionServer, *session, *mobulav1.Hello, *os.File) error
 	openLink        func(*peerLinks, *link) *link
 	pull            func(*remoteObjects, *ownership.Object, func()) bool
-	holdReleased    func(*locationTracker, id.Object)
+	forgetLocation  func(*locationTracker, *trackedValue)
+	cacheValue      func(*remoteObjects, *ownership.Object)
+	revokeRetried   func(*lineageRecords, *task)
+	replaceOrphan   func(*nameReclaimer, *job, id.Actor) bool
+	sendDeaths      func(*remoteActors)
 	prepareDrain    func(*durableActors, context.Context)
 	forward         func(*spillback, *link, *task)
 	forwardExcess   func(*spillback, *scheduler.Class)
@@ -56,7 +60,11 @@ func allPeeringMethods() peeringMethods {
 		openRemoteJob:   (*sessionServer).openRemoteJob,
 		openLink:        (*peerLinks).startDial,
 		pull:            (*remoteObjects).pullRemote,
-		holdReleased:    (*locationTracker).holdReleased,
+		forgetLocation:  (*locationTracker).forgetTracked,
+		cacheValue:      (*remoteObjects).cacheValue,
+		revokeRetried:   (*lineageRecords).onRetry,
+		replaceOrphan:   (*nameReclaimer).replaceElsewhere,
+		sendDeaths:      (*remoteActors).sendQueuedNotices,
 		prepareDrain:    (*durableActors).prepareDrain,
 		forward:         (*spillback).forward,
 		forwardExcess:   (*spillback).forwardExcess,

@@ -99,7 +99,7 @@ func (ro *remoteObjects) trackHeld(l *link, o *ownership.Object) {
 
 // forget removes the record of a remote object without telling the peer, which is lost.
 func (ro *remoteObjects) forget(oid id.Object) {
-	ro.peering.holdReleased(ro.locations, oid)
+	ro.locations.holdReleased(oid)
 	delete(ro.byID, oid)
 }
 

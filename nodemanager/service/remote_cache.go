@@ -28,11 +28,16 @@ func (ro *remoteObjects) storedValueFreed(o *ownership.Object) {
 		return // A later run of the task has taken over the id, and the bytes with it.
 	}
 	if f, ok := o.Producer.(*borrowedObject); ok && f.pulled {
-		ro.store.Cache(time.Now(), o.ID, uint64(o.Value().Stamp))
-		ro.scheduleSweep()
+		ro.peering.cacheValue(ro, o)
 		return
 	}
 	ro.store.Free(o.ID)
+}
+
+// cacheValue keeps the bytes of a borrowed object for a later reader.
+func (ro *remoteObjects) cacheValue(o *ownership.Object) {
+	ro.store.Cache(time.Now(), o.ID, uint64(o.Value().Stamp))
+	ro.scheduleSweep()
 }
 
 // scheduleSweep starts the timer that evicts expired copies, unless it is running.

@@ -30,9 +30,10 @@ type deathNotice struct {
 	death *mobulav1.ErrorValue
 }
 
-// add creates the entry of an actor whose handle is borrowed. It does nothing for another handle.
+// add creates the entry of an actor whose handle is borrowed. It does nothing for another handle, or for the handle of an alias, whose
+// release would not remove the entry.
 func (ra *remoteActors) add(aid id.Actor, handle *ownership.Object, class string) {
-	if b, ok := handle.Producer.(*borrowedObject); ok {
+	if b, ok := handle.Producer.(*borrowedObject); ok && handle.ID == aid.Object(0) {
 		ra.actors.set(aid, newRemoteActor(aid, b.job, handle, class))
 	}
 }
@@ -75,6 +76,12 @@ func (ra *remoteActors) queueDeathNotice(a *actor, death *mobulav1.ErrorValue) {
 
 // sendDeathNotices sends the queued death notices. Call it after the results of the actors' calls have been sent.
 func (ra *remoteActors) sendDeathNotices() {
+	if len(ra.notices) > 0 {
+		ra.peering.sendDeaths(ra)
+	}
+}
+
+func (ra *remoteActors) sendQueuedNotices() {
 	for _, d := range ra.notices {
 		if s := d.actor.creation.from.link.session; s != nil && !ra.loop.closing() {
 			ra.answers.sendInOrder(s, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: d.actor.id[:], Incarnation: d.actor.Incarnation(), Death: d.death})
