@@ -44,6 +44,7 @@ func (c slowConn) Read(b []byte) (int, error) {
 }
 
 func newNode(t *testing.T, number byte, epoch uint64) *node {
+	t.Helper()
 	n := &node{t: t, accepted: make(chan *Channel, 100), delay: func() time.Duration { return 0 }}
 	n.Pool = NewPool(Config{
 		Node: id.Node{number}, Epoch: epoch,
@@ -70,6 +71,7 @@ func newNode(t *testing.T, number byte, epoch uint64) *node {
 }
 
 func twoNodes(t *testing.T) (a, b *node) {
+	t.Helper()
 	a, b = newNode(t, 1, 1), newNode(t, 2, 1)
 	a.other, b.other = b, a
 	return a, b
@@ -111,13 +113,9 @@ func read(t *testing.T, ch *Channel, want []byte) {
 	}
 }
 
-func inBubble(t *testing.T, f func(*testing.T)) {
-	t.Parallel()
-	synctest.Test(t, f)
-}
-
 func TestChannelsInBothDirectionsShareOneConnectionAndKeepTheirBytes(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, b := twoNodes(t)
 		random := rand.New(rand.NewPCG(1, 2))
 		var all sync.WaitGroup
@@ -140,7 +138,8 @@ func TestChannelsInBothDirectionsShareOneConnectionAndKeepTheirBytes(t *testing.
 }
 
 func TestAChannelThatIsNotReadStopsOnlyItsOwnSender(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, _ := twoNodes(t)
 		near, far := a.pair()
 		data := bytes.Repeat(frame(wire.MaxPayload, 1), 4)
@@ -155,7 +154,8 @@ func TestAChannelThatIsNotReadStopsOnlyItsOwnSender(t *testing.T) {
 }
 
 func TestThePeerGetsTheLastFramesOfAClosedChannelAndItsNumberIsFreed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, _ := twoNodes(t)
 		near, far := a.pair()
 		write(t, near, frame(3, 1))
@@ -178,7 +178,8 @@ func TestThePeerGetsTheLastFramesOfAClosedChannelAndItsNumberIsFreed(t *testing.
 }
 
 func TestANodeCanOpenOnlySoManyChannels(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, b := twoNodes(t)
 		a.pair()
 		for range channelsMax {
@@ -227,7 +228,8 @@ func TestNodesThatDialAtOnceKeepOneConnectionAndLoseNoChannel(t *testing.T) {
 }
 
 func TestANewConnectionEndsTheChannelsOfItsPredecessorFirst(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, b := twoNodes(t)
 		_, old := a.pair()
 		a.peers[b.cfg.Node].current = nil // The node has lost its end, and the reset has not arrived.
@@ -239,7 +241,8 @@ func TestANewConnectionEndsTheChannelsOfItsPredecessorFirst(t *testing.T) {
 }
 
 func TestAnEarlierOrDeadEpochGetsNoConnection(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		first, b := twoNodes(t)
 		second := newNode(t, 1, 2)
 		second.other = b
@@ -264,7 +267,8 @@ func TestAnEarlierOrDeadEpochGetsNoConnection(t *testing.T) {
 }
 
 func TestAFencedNodeSendsNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, b := twoNodes(t)
 		near, far := a.pair()
 		a.fenced.Store(true)
@@ -282,7 +286,8 @@ func TestAFencedNodeSendsNothing(t *testing.T) {
 }
 
 func TestASilentPeerFailsTheHandshakeInTime(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
 		a, _ := twoNodes(t)
 		a.cfg.Dial = func(context.Context, id.Node, string) (net.Conn, error) {
 			near, _ := net.Pipe()
@@ -308,7 +313,8 @@ func TestFramesThatBreakTheRulesEndTheConnection(t *testing.T) {
 		"beyond the window":        {1, bytes.Repeat(frame(wire.MaxPayload, 0), 3)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
 				a, _ := twoNodes(t)
 				near, far := a.pair()
 				wire.SendOn(near.conn.wire, c.channel, c.frames)

@@ -309,7 +309,7 @@ func (w *world) applyLifecycleEffect(e Effect) {
 	case Grant:
 		p := processOf(e.Executor.Record)
 		p.inbox = append(p.inbox, func() { p.may = e.Count })
-	case Retire, RestartRemotely, ActorStarted, ActorCrashed, ActorDied, Retry, Reroute:
+	case Retire, RestartRemotely, ActorStarted, ActorCrashed, ActorDied, Retry, Reroute, AnnounceRetry:
 	}
 }
 
