@@ -85,6 +85,10 @@ func (h *history) checkStop(in *incarnation) {
 	if in.isReplacement() || p.end == crashed || p.end == withNode || p.node.isDown() || !h.mustRun(x) || !h.isHeld(x) {
 		return
 	}
+	// The actors of an unreachable cycle stop one after the other, and so do those that they hold.
+	if x.op.Name == "" && !x.op.Detached && !h.reachable(needsNoHolder)[x] {
+		return
+	}
 	if in.killed = x.kills > count(x.incarnations, func(old *incarnation) bool { return old.killed }); in.killed {
 		return
 	}
@@ -98,6 +102,11 @@ func (h *history) checkStop(in *incarnation) {
 
 // mustRun reports whether nothing has happened that allows a node to stop a running actor.
 func (h *history) mustRun(x *work) bool { return !x.broken && h.reasonToStop(x) == "" }
+
+// needsNoHolder reports whether unfinished work must continue even if nobody holds it. That is all work but idle actors without a name.
+func needsNoHolder(x *work) bool {
+	return x.op.Kind != scenario.Actor || x.op.Name != "" || x.op.Detached || x.liveIncarnation() == nil || slices.ContainsFunc(x.runs, (*run).isRunning)
+}
 
 // isHeld reports whether an actor is detached, or a process that will continue has its handle.
 func (h *history) isHeld(x *work) bool {
