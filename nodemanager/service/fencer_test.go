@@ -47,10 +47,13 @@ func TestAnActorRestartsOnlyAfterTheNodeThatWasCutOffHasStoppedIt(t *testing.T) 
 		}
 		return "the owner has not fenced the link"
 	})
-	here.locked(func(n *Node) {
-		if a := n.actors.get(actor.id); a.State() != lifecycle.Restarting || a.CreationTask().Missing() != 1 {
-			t.Errorf("before the confirmation, the actor is %v and its constructor waits for %d things", a.State(), a.CreationTask().Missing())
-		}
+	wait.UntilMet(t, func() (unmet string) { // The constructor also waits until the node has looked for a recorded kill.
+		here.locked(func(n *Node) {
+			if a := n.actors.get(actor.id); a.State() != lifecycle.Restarting || a.CreationTask().Missing() != 1 {
+				unmet = fmt.Sprintf("before the confirmation, the actor is %v and its constructor waits for %d things", a.State(), a.CreationTask().Missing())
+			}
+		})
+		return unmet
 	})
 	there.n.fencer.onRequest(request.GetKey(), id.Job(request.GetValue())) // The two fake control planes share no keys.
 	there.locked(func(n *Node) {
