@@ -343,6 +343,9 @@ func (f *file) options(o model.Options) {
 	if o.RetryDelay != nil {
 		add("%s(%s)", f.mobula("RetryDelay"), f.duration(time.Duration(*o.RetryDelay)))
 	}
+	if o.RetryDelayMax != nil {
+		add("%s(%s)", f.mobula("RetryDelayMax"), f.duration(time.Duration(*o.RetryDelayMax)))
+	}
 	if o.TimeLimit != nil {
 		add("%s(%s)", f.mobula("TimeLimit"), f.duration(time.Duration(*o.TimeLimit)))
 	}

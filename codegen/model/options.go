@@ -52,6 +52,8 @@ type Options struct {
 	Priority *int
 	// TimeLimit limits the running time of an attempt, and RetryDelay is the pause before a retry after an error, in nanoseconds; nil if not given.
 	TimeLimit, RetryDelay *int64
+	// RetryDelayMax is the limit up to which that pause backs off, in nanoseconds; nil if not given.
+	RetryDelayMax *int64
 	// RetryErrors is true if errors of the user's code are retried: those in RetryNames, or any if there are none.
 	RetryErrors bool
 	// RetryNames are registered names of errors, sorted.
@@ -147,6 +149,8 @@ var knownOptions = []option{
 		func(o *Options, v string) (err error) { o.Resources, err = resources(v); return err }},
 	{"retry_delay", OnTask | OnMethod, "a duration such as 0s, 500ms or 1m", false,
 		func(o *Options, v string) (err error) { o.RetryDelay, err = duration(v, 0); return err }},
+	{"retry_delay_max", OnTask | OnMethod, "a duration such as 30s or 5m", false,
+		func(o *Options, v string) (err error) { o.RetryDelayMax, err = duration(v, 1); return err }},
 	{"retry_errors", OnTask | OnMethod, "nothing, for any error, or registered names such as Busy,Timeout", true,
 		func(o *Options, v string) (err error) { o.RetryErrors = true; o.RetryNames, err = names(v); return err }},
 	{"time_limit", OnTask, "a duration such as 500ms, 30s or 2h", false,

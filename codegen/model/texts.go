@@ -22,7 +22,7 @@ func (o *Options) Texts() map[string]string {
 			out[name] = strconv.Itoa(*v)
 		}
 	}
-	for name, v := range map[string]*int64{"time_limit": o.TimeLimit, "retry_delay": o.RetryDelay} {
+	for name, v := range map[string]*int64{"time_limit": o.TimeLimit, "retry_delay": o.RetryDelay, "retry_delay_max": o.RetryDelayMax} {
 		if v != nil {
 			out[name] = amount(float64(*v)/1e9) + "s"
 		}

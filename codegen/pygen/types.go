@@ -379,9 +379,10 @@ var (
 	}
 	retries       = option{"retry_errors", "retry_exceptions", (*file).retried}
 	retryDelay    = option{"retry_delay", "retry_delay", seconds}
+	retryDelayMax = option{"retry_delay_max", "retry_delay_max", seconds}
 	backpressure  = option{"backpressure", "_generator_backpressure_num_objects", plain}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries, retryDelay, {"time_limit", "time_limit", seconds}, backpressure})
-	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries, retryDelay, backpressure}
+	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries, retryDelay, retryDelayMax, {"time_limit", "time_limit", seconds}, backpressure})
+	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries, retryDelay, retryDelayMax, backpressure}
 	actorOptions  = slices.Concat(common, []option{
 		{"lifetime", "lifetime", func(_ *file, v string) string { return quote(v) }}, {"max_concurrency", "max_concurrency", plain},
 		{"max_pending_calls", "max_pending_calls", plain}, {"max_restarts", "max_restarts", plain}, {"max_task_retries", "max_task_retries", plain},

@@ -446,10 +446,11 @@ var (
 		{"isolation", "isolated", func(string) string { return "true" }},
 	}
 	retryDelay    = option{"retry_delay", "retryDelayMs", schema.Milliseconds}
+	retryDelayMax = option{"retry_delay_max", "retryDelayMaxMs", schema.Milliseconds}
 	timeLimit     = option{"time_limit", "timeLimitMs", schema.Milliseconds}
 	backpressure  = option{"backpressure", "backpressure", plain}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "maxRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, timeLimit, backpressure})
-	methodOptions = []option{{"max_task_retries", "maxTaskRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, backpressure}
+	taskOptions   = slices.Concat(common, []option{{"max_retries", "maxRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, retryDelayMax, timeLimit, backpressure})
+	methodOptions = []option{{"max_task_retries", "maxTaskRetries", plain}, {"retry_errors", "retryExceptions", names}, retryDelay, retryDelayMax, backpressure}
 	actorOptions  = slices.Concat(common, []option{
 		{"lifetime", "lifetime", quote}, {"max_concurrency", "maxConcurrency", plain}, {"max_pending_calls", "maxPendingCalls", plain},
 		{"max_restarts", "maxRestarts", plain}, {"max_task_retries", "maxTaskRetries", plain},

@@ -20,6 +20,8 @@ type Config struct {
 	// FromPeer reports whether a remote node has sent a task. That node alone retries a call, and it must count each retry of a function task.
 	// Nil means that there are no remote nodes.
 	FromPeer func(t *Task) bool
+	// Seed returns a number that differs between tasks, from which the jitter of their retries is derived. Only a Spec with RetryDelayMax needs it.
+	Seed func(t *Task) uint64
 }
 
 // Machine is the lifecycle state machine. The node manager reports one event at a time, and applies its effects in order before the next

@@ -30,6 +30,8 @@ type Spec struct {
 	InheritRetries bool
 	// RetryDelay is the pause before a retry after an error of the user's code, in nanoseconds.
 	RetryDelay int64
+	// RetryDelayMax is the limit up to which that pause backs off; 0 means that the pause is constant.
+	RetryDelayMax int64
 	// RetryOverrun means that a task that exceeds its time limit is retried.
 	RetryOverrun bool
 	// Grace is how long a task may take to return when it is interrupted, in nanoseconds.
@@ -410,9 +412,13 @@ func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 	if t.retries > 0 {
 		t.retries--
 	}
+	delay := t.Spec.RetryDelay
+	if t.Spec.RetryDelayMax > 0 {
+		delay = backoff(delay, t.Spec.RetryDelayMax, t.attempt, l.cfg.Seed(t))
+	}
 	l.nextAttempt(t, e)
-	if t.Spec.RetryDelay > 0 || l.cfg.FromPeer(t) {
-		l.pause(t, t.Spec.RetryDelay, placement{})
+	if delay > 0 || l.cfg.FromPeer(t) {
+		l.pause(t, delay, placement{})
 		return
 	}
 	l.queueRetry(t)

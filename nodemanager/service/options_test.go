@@ -44,6 +44,8 @@ func decisions() map[protoreflect.Name]decision {
 		"namespace":     {func(o *mobulav1.Options) { o.Name, o.Namespace = "n", "s" }, by{a: "claimName"}},
 		"name":          {func(o *mobulav1.Options) { o.Name = "n" }, by{f: "taskRow", a: "TestNamesAreUnique", m: "taskRow"}},
 
+		"retry_delay_max_ns": {func(o *mobulav1.Options) { o.RetryDelayMaxNs = 1e10 }, by{f: "TestRetriesBackOff", m: "TestRetriesBackOff"}},
+
 		"time_limit_ns":  {func(o *mobulav1.Options) { o.TimeLimitNs = 1 }, by{f: "timeLimiter"}},
 		"retry_delay_ns": {func(o *mobulav1.Options) { o.RetryDelayNs = &one }, by{f: "TestAPausedTaskHoldsNoResources", m: "TestPausedCallsKeepTheirOrder"}},
 		"priority":       {func(o *mobulav1.Options) { o.Priority = &some }, by{f: "classify; the scheduler's model test", a: "classify; the scheduler's model test"}},

@@ -163,6 +163,10 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 		lifecycle: lifecycle.New(lifecycle.Config{
 			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
 			FromPeer: func(t *lifecycle.Task) bool { return taskBehind(t).countedByPeer() },
+			Seed: func(t *lifecycle.Task) uint64 {
+				tid := taskBehind(t).idBytes()
+				return binary.LittleEndian.Uint64(tid) + binary.BigEndian.Uint64(tid[8:])
+			},
 		}),
 	}, nil
 }

@@ -18,6 +18,14 @@ const defaultRetries = 3
 // defaultRetryDelay is the pause before a task is retried after an error of its own. Ray waits about as long.
 const defaultRetryDelay = time.Second
 
+// firstRetryDelay returns the option retry_delay or its default, in nanoseconds.
+func firstRetryDelay(o *mobulav1.Options) int64 {
+	if o == nil || o.RetryDelayNs == nil {
+		return int64(defaultRetryDelay)
+	}
+	return o.GetRetryDelayNs()
+}
+
 // durationMax is the longest time limit or retry delay. It keeps sums of times far from overflowing.
 const durationMax = int64(365 * 24 * time.Hour)
 

@@ -94,10 +94,7 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	o := t.options
 	s := lifecycle.Spec{Name: t.name, Kind: lifecycle.Function, Job: &t.job.Job, Queue: t.class, Retries: t.retries, Grace: int64(l.cancel), Backpressure: o.GetGeneratorBackpressure() > 0}
-	s.RetryDelay, s.RetryOverrun = int64(defaultRetryDelay), t.retriable(timeLimitErrors)
-	if o.RetryDelayNs != nil {
-		s.RetryDelay = o.GetRetryDelayNs()
-	}
+	s.RetryDelay, s.RetryDelayMax, s.RetryOverrun = firstRetryDelay(o), o.GetRetryDelayMaxNs(), t.retriable(timeLimitErrors)
 	python := t.language == mobulav1.Language_LANGUAGE_PYTHON
 	if python {
 		s.Grace = int64(l.interrupt)

@@ -34,6 +34,8 @@ func (tp *templateTable) validate(t *template, j *job) string {
 		return "work that uses a GPU needs its own process, so its isolation cannot be shared"
 	case min(o.GetTimeLimitNs(), o.GetRetryDelayNs()) < 0 || max(o.GetTimeLimitNs(), o.GetRetryDelayNs()) > durationMax:
 		return "time_limit or retry_delay is negative, or longer than 365 days"
+	case o.GetRetryDelayMaxNs() != 0 && (o.GetRetryDelayMaxNs() < firstRetryDelay(o) || o.GetRetryDelayMaxNs() > durationMax):
+		return "retry_delay_max must be from retry_delay, which is one second by default, to 365 days"
 	case o.GetIsolation() == mobulav1.Isolation_ISOLATION_SHARED && o.GetTimeLimitNs() > 0:
 		return "a task with a time_limit needs its own process, so its isolation cannot be shared"
 	case o.GetGetIfExists() && o.GetName() == "":
@@ -168,13 +170,14 @@ func misplaced(kind mobulav1.TemplateKind, o *mobulav1.Options) []string {
 	maxCalls, group := option{"max_calls", o.GetMaxCalls() != 0}, option{"concurrency_group", o.GetConcurrencyGroup() != ""}
 	tasks := []option{{"max_retries", o.MaxRetries != nil}, {"time_limit", o.GetTimeLimitNs() != 0}}
 	retryDelay := option{"retry_delay", o.RetryDelayNs != nil}
+	backoff := option{"retry_delay_max", o.GetRetryDelayMaxNs() != 0}
 	retryErrors := option{"retry_exceptions", o.GetRetryExceptions() || len(o.GetRetryExceptionNames()) > 0}
 	methods := option{"max_task_retries", o.MaxTaskRetries != nil}
 	switch kind {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return names(append(actors, methods, group))
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		return names(append(append(tasks, retryErrors, retryDelay, returns, maxCalls, group), streams...))
+		return names(append(append(tasks, retryErrors, retryDelay, backoff, returns, maxCalls, group), streams...))
 	default:
 		return names(append(append(append(resources, tasks...), actors...), maxCalls))
 	}

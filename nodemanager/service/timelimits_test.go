@@ -18,6 +18,10 @@ func retryDelay(d time.Duration) func(*mobulav1.Template) {
 	return options(func(o *mobulav1.Options) { o.RetryDelayNs = new(int64(d)) })
 }
 
+func retryDelayMax(d time.Duration) func(*mobulav1.Template) {
+	return options(func(o *mobulav1.Options) { o.RetryDelayMaxNs = int64(d) })
+}
+
 var retryCalls = options(func(o *mobulav1.Options) { o.RetryExceptions, o.MaxTaskRetries = true, new(int32(1)) })
 
 // reportingWorker connects a worker that reports when its functions start.
@@ -69,7 +73,8 @@ func TestInvalidDurationsAreRefused(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	sharing := options(func(o *mobulav1.Options) { o.TimeLimitNs, o.Isolation = 1, mobulav1.Isolation_ISOLATION_SHARED })
-	for i, change := range []func(*mobulav1.Template){timeLimit(-1), timeLimit(1 << 62), retryDelay(-1), retryDelay(1 << 62), sharing} {
+	for i, change := range []func(*mobulav1.Template){timeLimit(-1), timeLimit(1 << 62), retryDelay(-1), retryDelay(1 << 62), sharing,
+		retryDelayMax(-1), retryDelayMax(time.Millisecond), retryDelayMax(1 << 62)} {
 		if w.refusalOf(t, aFunction, change) == "" {
 			t.Errorf("case %d is accepted", i)
 		}
@@ -89,6 +94,26 @@ func TestAPausedTaskHoldsNoResources(t *testing.T) {
 	d.cancel(c, false)
 	if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_CANCELLED); e.GetExecution() == notExecuted {
 		t.Errorf("the error is %v", e)
+	}
+}
+
+func TestRetriesBackOff(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver()
+	a := d.submit(d.template(anActor))
+	wk := w.worker()
+	wk.done(wk.executes(a), "")
+	const retries = 6
+	often := options(func(o *mobulav1.Options) { o.RetryExceptions, o.MaxTaskRetries = true, new(int32(retries)) })
+	c := d.submit(d.template(aMethod, often, retryDelay(time.Millisecond), retryDelayMax(time.Second)), on(a))
+	began := time.Now()
+	for range retries {
+		wk.failed(wk.executes(c))
+	}
+	wk.executes(c)
+	if took, least := time.Since(began), (1<<retries-1)*time.Millisecond; took < least {
+		t.Errorf("the pauses took %v, want at least %v", took, least)
 	}
 }
 

@@ -122,6 +122,18 @@ func RetryDelay(d time.Duration) Option {
 	}}
 }
 
+// RetryDelayMax makes the pauses of RetryDelay back off exponentially, with jitter. The first pause is between RetryDelay and twice that. The range
+// doubles with each attempt, until its upper end is d. With 0, which is the default, the pause is constant.
+func RetryDelayMax(d time.Duration) Option {
+	return Option{Apply: func(o *mobulav1.Options) error {
+		if d < 0 || d > durationMax {
+			return fmt.Errorf("option RetryDelayMax: %v must be from 0 to 365 days", d)
+		}
+		o.RetryDelayMaxNs = int64(d)
+		return nil
+	}}
+}
+
 // TimeLimit limits the running time of each attempt of a task. Time in a queue does not count. The task gets a process of its own, which is killed
 // at the limit. The error has the kind TimeLimitExceeded, and its name for RetryErrors is "mobula.TimeLimitExceeded". Actors and their methods cannot
 // have a time limit.

@@ -45,6 +45,8 @@ interface CallOptions {
   readonly timeoutMs?: number;
   /** The pause before each retry that `retryExceptions` allows; 1000 by default. */
   readonly retryDelayMs?: number;
+  /** Makes that pause back off with jitter: its range doubles with each attempt, up to this limit. By default, the pause is constant. */
+  readonly retryDelayMaxMs?: number;
   /** Cancels the task when it aborts. */
   readonly signal?: AbortSignal;
   /** How many results a call has: the elements of the list that the function returns. */
@@ -114,6 +116,7 @@ const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "maxRetries",
   "retryExceptions",
   "retryDelayMs",
+  "retryDelayMaxMs",
   "timeLimitMs",
   "maxTaskRetries",
   "namespace",
@@ -151,6 +154,7 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     isolated,
     retryExceptions,
     retryDelayMs,
+    retryDelayMaxMs,
     timeLimitMs,
     lifetime,
     backpressure,
@@ -169,6 +173,7 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     retryExceptions: retryExceptions !== undefined && retryExceptions !== false,
     retryExceptionNames: Array.isArray(retryExceptions) ? retryExceptions : [],
     ...(retryDelayMs === undefined ? {} : { retryDelayNs: duration("retryDelayMs", retryDelayMs, true) }),
+    ...(retryDelayMaxMs === undefined ? {} : { retryDelayMaxNs: duration("retryDelayMaxMs", retryDelayMaxMs, true) }),
     ...(timeLimitMs === undefined ? {} : { timeLimitNs: duration("timeLimitMs", timeLimitMs, false) }),
     ...(scheduling === undefined ? {} : { schedulingStrategy: { kind: strategy(scheduling) } }),
     ...(workingDir === undefined ? {} : { runtimeEnv: JSON.stringify({ working_dir: pathToFileURL(workingDir).href, env_vars: given.env ?? {} }) }),

@@ -332,6 +332,10 @@ export class Session {
         const message = "the node has an earlier version, which has no time limits and retry delays: upgrade it";
         throw new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
       }
+      if (template.options?.retryDelayMaxNs && !this.welcome.retryBackoff) {
+        const message = "the node has an earlier version, whose retries cannot back off: upgrade it, or remove retryDelayMaxMs";
+        throw new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
+      }
       const [oldest] = this.#templates;
       if (this.#templates.size >= TEMPLATES && oldest) {
         this.#templates.delete(oldest[0]);

@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// PprofKind names a profile of Go's runtime.
+type PprofKind int32
+
+const (
+	// No such profile.
+	PprofKind_PPROF_KIND_UNSPECIFIED PprofKind = 0
+	// Where the process has used CPU time.
+	PprofKind_PPROF_KIND_CPU PprofKind = 1
+	// Where the process has allocated memory, and how much of it is still in use.
+	PprofKind_PPROF_KIND_HEAP PprofKind = 2
+)
+
+// Enum value maps for PprofKind.
+var (
+	PprofKind_name = map[int32]string{
+		0: "PPROF_KIND_UNSPECIFIED",
+		1: "PPROF_KIND_CPU",
+		2: "PPROF_KIND_HEAP",
+	}
+	PprofKind_value = map[string]int32{
+		"PPROF_KIND_UNSPECIFIED": 0,
+		"PPROF_KIND_CPU":         1,
+		"PPROF_KIND_HEAP":        2,
+	}
+)
+
+func (x PprofKind) Enum() *PprofKind {
+	p := new(PprofKind)
+	*p = x
+	return p
+}
+
+func (x PprofKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PprofKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_inspect_proto_enumTypes[0].Descriptor()
+}
+
+func (PprofKind) Type() protoreflect.EnumType {
+	return &file_mobula_v1_inspect_proto_enumTypes[0]
+}
+
+func (x PprofKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PprofKind.Descriptor instead.
+func (PprofKind) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_inspect_proto_rawDescGZIP(), []int{0}
+}
+
 // SearchLogsRequest asks for lines. To download a log, start without a cursor and repeat while `more` is set. To follow a log, set `tail`
 // in the first request, and repeat the request with each answer's cursor and without `tail`.
 type SearchLogsRequest struct {
@@ -672,7 +725,9 @@ type SampleStacksRequest struct {
 	// How long to sample, in milliseconds; at most 60,000. 0 asks for the current stacks.
 	DurationMs uint32 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// Whether the receiving node answers alone, without asking other nodes.
-	Local         bool `protobuf:"varint,8,opt,name=local,proto3" json:"local,omitempty"`
+	Local bool `protobuf:"varint,8,opt,name=local,proto3" json:"local,omitempty"`
+	// If it is set, only Go workers are selected, and each returns this profile instead of its stacks. A CPU profile needs duration_ms.
+	Pprof         PprofKind `protobuf:"varint,9,opt,name=pprof,proto3,enum=mobula.v1.PprofKind" json:"pprof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +816,13 @@ func (x *SampleStacksRequest) GetLocal() bool {
 		return x.Local
 	}
 	return false
+}
+
+func (x *SampleStacksRequest) GetPprof() PprofKind {
+	if x != nil {
+		return x.Pprof
+	}
+	return PprofKind_PPROF_KIND_UNSPECIFIED
 }
 
 // Stack is the current stack of one thread or goroutine, or a stack that a profile has seen.
@@ -859,7 +921,9 @@ type SampledWorker struct {
 	// Why the worker returned no stacks, or stopped returning them, as a sentence.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	// The number of samples that the worker returned.
-	Samples       uint32 `protobuf:"varint,6,opt,name=samples,proto3" json:"samples,omitempty"`
+	Samples uint32 `protobuf:"varint,6,opt,name=samples,proto3" json:"samples,omitempty"`
+	// The profile that the request has named in its field pprof, in the format of "go tool pprof".
+	Pprof         []byte `protobuf:"bytes,7,opt,name=pprof,proto3" json:"pprof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -934,6 +998,13 @@ func (x *SampledWorker) GetSamples() uint32 {
 		return x.Samples
 	}
 	return 0
+}
+
+func (x *SampledWorker) GetPprof() []byte {
+	if x != nil {
+		return x.Pprof
+	}
+	return nil
 }
 
 // SampleStacksResponse has the stacks.
@@ -1418,7 +1489,7 @@ const file_mobula_v1_inspect_proto_rawDesc = "" +
 	"call_sites\x18\x02 \x03(\v2\x16.mobula.v1.MemoryGroupR\tcallSites\x120\n" +
 	"\aholders\x18\x03 \x03(\v2\x16.mobula.v1.MemoryGroupR\aholders\x12\x1c\n" +
 	"\ttruncated\x18\x04 \x01(\bR\ttruncated\x12/\n" +
-	"\bcoverage\x18\x05 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xe9\x01\n" +
+	"\bcoverage\x18\x05 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\x95\x02\n" +
 	"\x13SampleStacksRequest\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\fR\bworkerId\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x19\n" +
@@ -1428,20 +1499,22 @@ const file_mobula_v1_inspect_proto_rawDesc = "" +
 	"\anode_id\x18\x06 \x01(\fR\x06nodeId\x12\x1f\n" +
 	"\vduration_ms\x18\a \x01(\rR\n" +
 	"durationMs\x12\x14\n" +
-	"\x05local\x18\b \x01(\bR\x05local\"\x85\x01\n" +
+	"\x05local\x18\b \x01(\bR\x05local\x12*\n" +
+	"\x05pprof\x18\t \x01(\x0e2\x14.mobula.v1.PprofKindR\x05pprof\"\x85\x01\n" +
 	"\x05Stack\x12\x16\n" +
 	"\x06frames\x18\x01 \x03(\tR\x06frames\x12\x17\n" +
 	"\awall_ns\x18\x02 \x01(\x03R\x06wallNs\x12\x16\n" +
 	"\x06thread\x18\x03 \x01(\tR\x06thread\x12\x17\n" +
 	"\atask_id\x18\x04 \x01(\fR\x06taskId\x12\x1a\n" +
-	"\bfunction\x18\x05 \x01(\tR\bfunction\"\xb1\x01\n" +
+	"\bfunction\x18\x05 \x01(\tR\bfunction\"\xc7\x01\n" +
 	"\rSampledWorker\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\fR\bworkerId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\fR\x06nodeId\x12\x10\n" +
 	"\x03pid\x18\x03 \x01(\x05R\x03pid\x12(\n" +
 	"\x06stacks\x18\x04 \x03(\v2\x10.mobula.v1.StackR\x06stacks\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
-	"\asamples\x18\x06 \x01(\rR\asamples\"\xc5\x01\n" +
+	"\asamples\x18\x06 \x01(\rR\asamples\x12\x14\n" +
+	"\x05pprof\x18\a \x01(\fR\x05pprof\"\xc5\x01\n" +
 	"\x14SampleStacksResponse\x122\n" +
 	"\aworkers\x18\x01 \x03(\v2\x18.mobula.v1.SampledWorkerR\aworkers\x12*\n" +
 	"\aprofile\x18\x02 \x03(\v2\x10.mobula.v1.StackR\aprofile\x12\x1c\n" +
@@ -1469,7 +1542,11 @@ const file_mobula_v1_inspect_proto_rawDesc = "" +
 	"\trequester\x18\x06 \x01(\tR\trequester\x12\x14\n" +
 	"\x05local\x18\a \x01(\bR\x05local\"\"\n" +
 	"\fStopResponse\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name2\x93\x03\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*P\n" +
+	"\tPprofKind\x12\x1a\n" +
+	"\x16PPROF_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0ePPROF_KIND_CPU\x10\x01\x12\x13\n" +
+	"\x0fPPROF_KIND_HEAP\x10\x022\x93\x03\n" +
 	"\x0eInspectService\x12I\n" +
 	"\n" +
 	"SearchLogs\x12\x1c.mobula.v1.SearchLogsRequest\x1a\x1d.mobula.v1.SearchLogsResponse\x12X\n" +
@@ -1490,56 +1567,59 @@ func file_mobula_v1_inspect_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_inspect_proto_rawDescData
 }
 
+var file_mobula_v1_inspect_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_mobula_v1_inspect_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_mobula_v1_inspect_proto_goTypes = []any{
-	(*SearchLogsRequest)(nil),       // 0: mobula.v1.SearchLogsRequest
-	(*LogLine)(nil),                 // 1: mobula.v1.LogLine
-	(*SearchLogsResponse)(nil),      // 2: mobula.v1.SearchLogsResponse
-	(*SummarizeMemoryRequest)(nil),  // 3: mobula.v1.SummarizeMemoryRequest
-	(*MemoryGroup)(nil),             // 4: mobula.v1.MemoryGroup
-	(*SummarizeMemoryResponse)(nil), // 5: mobula.v1.SummarizeMemoryResponse
-	(*SampleStacksRequest)(nil),     // 6: mobula.v1.SampleStacksRequest
-	(*Stack)(nil),                   // 7: mobula.v1.Stack
-	(*SampledWorker)(nil),           // 8: mobula.v1.SampledWorker
-	(*SampleStacksResponse)(nil),    // 9: mobula.v1.SampleStacksResponse
-	(*ListLibrariesRequest)(nil),    // 10: mobula.v1.ListLibrariesRequest
-	(*LibraryStatus)(nil),           // 11: mobula.v1.LibraryStatus
-	(*ListLibrariesResponse)(nil),   // 12: mobula.v1.ListLibrariesResponse
-	(*StopRequest)(nil),             // 13: mobula.v1.StopRequest
-	(*StopResponse)(nil),            // 14: mobula.v1.StopResponse
-	(LogStream)(0),                  // 15: mobula.v1.LogStream
-	(*Coverage)(nil),                // 16: mobula.v1.Coverage
+	(PprofKind)(0),                  // 0: mobula.v1.PprofKind
+	(*SearchLogsRequest)(nil),       // 1: mobula.v1.SearchLogsRequest
+	(*LogLine)(nil),                 // 2: mobula.v1.LogLine
+	(*SearchLogsResponse)(nil),      // 3: mobula.v1.SearchLogsResponse
+	(*SummarizeMemoryRequest)(nil),  // 4: mobula.v1.SummarizeMemoryRequest
+	(*MemoryGroup)(nil),             // 5: mobula.v1.MemoryGroup
+	(*SummarizeMemoryResponse)(nil), // 6: mobula.v1.SummarizeMemoryResponse
+	(*SampleStacksRequest)(nil),     // 7: mobula.v1.SampleStacksRequest
+	(*Stack)(nil),                   // 8: mobula.v1.Stack
+	(*SampledWorker)(nil),           // 9: mobula.v1.SampledWorker
+	(*SampleStacksResponse)(nil),    // 10: mobula.v1.SampleStacksResponse
+	(*ListLibrariesRequest)(nil),    // 11: mobula.v1.ListLibrariesRequest
+	(*LibraryStatus)(nil),           // 12: mobula.v1.LibraryStatus
+	(*ListLibrariesResponse)(nil),   // 13: mobula.v1.ListLibrariesResponse
+	(*StopRequest)(nil),             // 14: mobula.v1.StopRequest
+	(*StopResponse)(nil),            // 15: mobula.v1.StopResponse
+	(LogStream)(0),                  // 16: mobula.v1.LogStream
+	(*Coverage)(nil),                // 17: mobula.v1.Coverage
 }
 var file_mobula_v1_inspect_proto_depIdxs = []int32{
-	15, // 0: mobula.v1.SearchLogsRequest.stream:type_name -> mobula.v1.LogStream
-	15, // 1: mobula.v1.LogLine.stream:type_name -> mobula.v1.LogStream
-	1,  // 2: mobula.v1.SearchLogsResponse.lines:type_name -> mobula.v1.LogLine
-	16, // 3: mobula.v1.SearchLogsResponse.coverage:type_name -> mobula.v1.Coverage
-	4,  // 4: mobula.v1.SummarizeMemoryResponse.total:type_name -> mobula.v1.MemoryGroup
-	4,  // 5: mobula.v1.SummarizeMemoryResponse.call_sites:type_name -> mobula.v1.MemoryGroup
-	4,  // 6: mobula.v1.SummarizeMemoryResponse.holders:type_name -> mobula.v1.MemoryGroup
-	16, // 7: mobula.v1.SummarizeMemoryResponse.coverage:type_name -> mobula.v1.Coverage
-	7,  // 8: mobula.v1.SampledWorker.stacks:type_name -> mobula.v1.Stack
-	8,  // 9: mobula.v1.SampleStacksResponse.workers:type_name -> mobula.v1.SampledWorker
-	7,  // 10: mobula.v1.SampleStacksResponse.profile:type_name -> mobula.v1.Stack
-	16, // 11: mobula.v1.SampleStacksResponse.coverage:type_name -> mobula.v1.Coverage
-	11, // 12: mobula.v1.ListLibrariesResponse.statuses:type_name -> mobula.v1.LibraryStatus
-	16, // 13: mobula.v1.ListLibrariesResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 14: mobula.v1.InspectService.SearchLogs:input_type -> mobula.v1.SearchLogsRequest
-	3,  // 15: mobula.v1.InspectService.SummarizeMemory:input_type -> mobula.v1.SummarizeMemoryRequest
-	6,  // 16: mobula.v1.InspectService.SampleStacks:input_type -> mobula.v1.SampleStacksRequest
-	10, // 17: mobula.v1.InspectService.ListLibraries:input_type -> mobula.v1.ListLibrariesRequest
-	13, // 18: mobula.v1.InspectService.Stop:input_type -> mobula.v1.StopRequest
-	2,  // 19: mobula.v1.InspectService.SearchLogs:output_type -> mobula.v1.SearchLogsResponse
-	5,  // 20: mobula.v1.InspectService.SummarizeMemory:output_type -> mobula.v1.SummarizeMemoryResponse
-	9,  // 21: mobula.v1.InspectService.SampleStacks:output_type -> mobula.v1.SampleStacksResponse
-	12, // 22: mobula.v1.InspectService.ListLibraries:output_type -> mobula.v1.ListLibrariesResponse
-	14, // 23: mobula.v1.InspectService.Stop:output_type -> mobula.v1.StopResponse
-	19, // [19:24] is the sub-list for method output_type
-	14, // [14:19] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 0: mobula.v1.SearchLogsRequest.stream:type_name -> mobula.v1.LogStream
+	16, // 1: mobula.v1.LogLine.stream:type_name -> mobula.v1.LogStream
+	2,  // 2: mobula.v1.SearchLogsResponse.lines:type_name -> mobula.v1.LogLine
+	17, // 3: mobula.v1.SearchLogsResponse.coverage:type_name -> mobula.v1.Coverage
+	5,  // 4: mobula.v1.SummarizeMemoryResponse.total:type_name -> mobula.v1.MemoryGroup
+	5,  // 5: mobula.v1.SummarizeMemoryResponse.call_sites:type_name -> mobula.v1.MemoryGroup
+	5,  // 6: mobula.v1.SummarizeMemoryResponse.holders:type_name -> mobula.v1.MemoryGroup
+	17, // 7: mobula.v1.SummarizeMemoryResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 8: mobula.v1.SampleStacksRequest.pprof:type_name -> mobula.v1.PprofKind
+	8,  // 9: mobula.v1.SampledWorker.stacks:type_name -> mobula.v1.Stack
+	9,  // 10: mobula.v1.SampleStacksResponse.workers:type_name -> mobula.v1.SampledWorker
+	8,  // 11: mobula.v1.SampleStacksResponse.profile:type_name -> mobula.v1.Stack
+	17, // 12: mobula.v1.SampleStacksResponse.coverage:type_name -> mobula.v1.Coverage
+	12, // 13: mobula.v1.ListLibrariesResponse.statuses:type_name -> mobula.v1.LibraryStatus
+	17, // 14: mobula.v1.ListLibrariesResponse.coverage:type_name -> mobula.v1.Coverage
+	1,  // 15: mobula.v1.InspectService.SearchLogs:input_type -> mobula.v1.SearchLogsRequest
+	4,  // 16: mobula.v1.InspectService.SummarizeMemory:input_type -> mobula.v1.SummarizeMemoryRequest
+	7,  // 17: mobula.v1.InspectService.SampleStacks:input_type -> mobula.v1.SampleStacksRequest
+	11, // 18: mobula.v1.InspectService.ListLibraries:input_type -> mobula.v1.ListLibrariesRequest
+	14, // 19: mobula.v1.InspectService.Stop:input_type -> mobula.v1.StopRequest
+	3,  // 20: mobula.v1.InspectService.SearchLogs:output_type -> mobula.v1.SearchLogsResponse
+	6,  // 21: mobula.v1.InspectService.SummarizeMemory:output_type -> mobula.v1.SummarizeMemoryResponse
+	10, // 22: mobula.v1.InspectService.SampleStacks:output_type -> mobula.v1.SampleStacksResponse
+	13, // 23: mobula.v1.InspectService.ListLibraries:output_type -> mobula.v1.ListLibrariesResponse
+	15, // 24: mobula.v1.InspectService.Stop:output_type -> mobula.v1.StopResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_inspect_proto_init() }
@@ -1553,13 +1633,14 @@ func file_mobula_v1_inspect_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_inspect_proto_rawDesc), len(file_mobula_v1_inspect_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_mobula_v1_inspect_proto_goTypes,
 		DependencyIndexes: file_mobula_v1_inspect_proto_depIdxs,
+		EnumInfos:         file_mobula_v1_inspect_proto_enumTypes,
 		MessageInfos:      file_mobula_v1_inspect_proto_msgTypes,
 	}.Build()
 	File_mobula_v1_inspect_proto = out.File

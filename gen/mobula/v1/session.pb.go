@@ -989,6 +989,9 @@ type Hello struct {
 	UsesPermits bool `protobuf:"varint,41,opt,name=uses_permits,json=usesPermits,proto3" json:"uses_permits,omitempty"`
 	// Whether the worker honours Execute.report_start. Otherwise a time limit counts from when the node sends the task.
 	ReportsStarts bool `protobuf:"varint,70,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
+	// Whether the worker closes its actors and releases what it has set up when it gets Exit or SIGTERM. The node then gives it five seconds to
+	// exit, also when the node itself shuts down.
+	CleansUp bool `protobuf:"varint,90,opt,name=cleans_up,json=cleansUp,proto3" json:"cleans_up,omitempty"`
 	// Only nodes of version 0.2.0 use it.
 	//
 	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
@@ -1278,6 +1281,13 @@ func (x *Hello) GetReportsStarts() bool {
 	return false
 }
 
+func (x *Hello) GetCleansUp() bool {
+	if x != nil {
+		return x.CleansUp
+	}
+	return false
+}
+
 // Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Hello) GetTimeOptions() bool {
 	if x != nil {
@@ -1505,6 +1515,8 @@ type Welcome struct {
 	SubmitNames bool `protobuf:"varint,18,opt,name=submit_names,json=submitNames,proto3" json:"submit_names,omitempty"`
 	// Whether the node applies Options.time_limit_ns and Options.retry_delay_ns. An older node would ignore them, so it must not be sent them.
 	TimeOptions bool `protobuf:"varint,70,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
+	// Whether the node applies Options.retry_delay_max_ns. An older node would ignore it, so a client must refuse it there.
+	RetryBackoff bool `protobuf:"varint,90,opt,name=retry_backoff,json=retryBackoff,proto3" json:"retry_backoff,omitempty"`
 	// Whether the node applies Hello.priority and Options.priority. An older node would ignore them, so a client must refuse them there.
 	Priorities bool `protobuf:"varint,19,opt,name=priorities,proto3" json:"priorities,omitempty"`
 	// The node's epoch. Another node closes the connection if it knows that epoch to be dead.
@@ -1680,6 +1692,13 @@ func (x *Welcome) GetSubmitNames() bool {
 func (x *Welcome) GetTimeOptions() bool {
 	if x != nil {
 		return x.TimeOptions
+	}
+	return false
+}
+
+func (x *Welcome) GetRetryBackoff() bool {
+	if x != nil {
+		return x.RetryBackoff
 	}
 	return false
 }
@@ -6345,7 +6364,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xf7\v\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x94\f\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -6385,7 +6404,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05epoch\x18\x1e \x01(\x04R\x05epoch\x12*\n" +
 	"\x0fclosed_link_ids\x18( \x01(\fB\x02\x18\x01R\rclosedLinkIds\x12!\n" +
 	"\fuses_permits\x18) \x01(\bR\vusesPermits\x12%\n" +
-	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12%\n" +
+	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12\x1b\n" +
+	"\tcleans_up\x18Z \x01(\bR\bcleansUp\x12%\n" +
 	"\ftime_options\x18G \x01(\bB\x02\x18\x01R\vtimeOptions\x12\x1a\n" +
 	"\bpriority\x18* \x01(\x11R\bpriority\x12\x1e\n" +
 	"\n" +
@@ -6414,7 +6434,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xf4\x05\n" +
+	"storeBytes\"\x99\x06\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -6437,7 +6457,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x06fences\x18\x10 \x01(\bB\x02\x18\x01R\x06fences\x12)\n" +
 	"\x10bundle_selectors\x18\x11 \x01(\bR\x0fbundleSelectors\x12!\n" +
 	"\fsubmit_names\x18\x12 \x01(\bR\vsubmitNames\x12!\n" +
-	"\ftime_options\x18F \x01(\bR\vtimeOptions\x12\x1e\n" +
+	"\ftime_options\x18F \x01(\bR\vtimeOptions\x12#\n" +
+	"\rretry_backoff\x18Z \x01(\bR\fretryBackoff\x12\x1e\n" +
 	"\n" +
 	"priorities\x18\x13 \x01(\bR\n" +
 	"priorities\x12\x14\n" +

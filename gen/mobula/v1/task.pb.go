@@ -441,9 +441,12 @@ type Options struct {
 	// retried like one that has raised an error with the registered name "mobula.TimeLimitExceeded". See Welcome.time_options.
 	TimeLimitNs int64 `protobuf:"varint,35,opt,name=time_limit_ns,json=timeLimitNs,proto3" json:"time_limit_ns,omitempty"`
 	// The pause before a retry that retry_exceptions allows, in nanoseconds; default one second. See Welcome.time_options.
-	RetryDelayNs  *int64 `protobuf:"varint,36,opt,name=retry_delay_ns,json=retryDelayNs,proto3,oneof" json:"retry_delay_ns,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RetryDelayNs *int64 `protobuf:"varint,36,opt,name=retry_delay_ns,json=retryDelayNs,proto3,oneof" json:"retry_delay_ns,omitempty"`
+	// The longest pause before such a retry, in nanoseconds; 0 means that every pause is retry_delay_ns. Otherwise the pauses back off with jitter:
+	// the first is from one to two times retry_delay_ns, and that range doubles with each attempt until it ends here. See Welcome.retry_backoff.
+	RetryDelayMaxNs int64 `protobuf:"varint,37,opt,name=retry_delay_max_ns,json=retryDelayMaxNs,proto3" json:"retry_delay_max_ns,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Options) Reset() {
@@ -724,6 +727,13 @@ func (x *Options) GetTimeLimitNs() int64 {
 func (x *Options) GetRetryDelayNs() int64 {
 	if x != nil && x.RetryDelayNs != nil {
 		return *x.RetryDelayNs
+	}
+	return 0
+}
+
+func (x *Options) GetRetryDelayMaxNs() int64 {
+	if x != nil {
+		return x.RetryDelayMaxNs
 	}
 	return 0
 }
@@ -1238,7 +1248,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\tSoftEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
-	"\x04kind\"\xc0\x10\n" +
+	"\x04kind\"\xed\x10\n" +
 	"\aOptions\x12\x1e\n" +
 	"\bnum_cpus\x18\x01 \x01(\x03H\x00R\anumCpus\x88\x01\x01\x12\x1e\n" +
 	"\bnum_gpus\x18\x02 \x01(\x03H\x01R\anumGpus\x88\x01\x01\x12\x1b\n" +
@@ -1279,7 +1289,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x13object_store_memory\x18! \x01(\x03R\x11objectStoreMemory\x12\x1f\n" +
 	"\bpriority\x18\" \x01(\x11H\bR\bpriority\x88\x01\x01\x12\"\n" +
 	"\rtime_limit_ns\x18# \x01(\x03R\vtimeLimitNs\x12)\n" +
-	"\x0eretry_delay_ns\x18$ \x01(\x03H\tR\fretryDelayNs\x88\x01\x01\x1a<\n" +
+	"\x0eretry_delay_ns\x18$ \x01(\x03H\tR\fretryDelayNs\x88\x01\x01\x12+\n" +
+	"\x12retry_delay_max_ns\x18% \x01(\x03R\x0fretryDelayMaxNs\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +

@@ -353,6 +353,13 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RetryDelayMaxNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RetryDelayMaxNs))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.RetryDelayNs != nil {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.RetryDelayNs))
 		i--
@@ -1219,6 +1226,9 @@ func (m *Options) SizeVT() (n int) {
 	}
 	if m.RetryDelayNs != nil {
 		n += 2 + protohelpers.SizeOfVarint(uint64(*m.RetryDelayNs))
+	}
+	if m.RetryDelayMaxNs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.RetryDelayMaxNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3410,6 +3420,25 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.RetryDelayNs = &v
+		case 37:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RetryDelayMaxNs", wireType)
+			}
+			m.RetryDelayMaxNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RetryDelayMaxNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6305,6 +6334,25 @@ func (m *Options) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.RetryDelayNs = &v
+		case 37:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RetryDelayMaxNs", wireType)
+			}
+			m.RetryDelayMaxNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RetryDelayMaxNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

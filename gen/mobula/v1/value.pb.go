@@ -576,7 +576,11 @@ type ErrorLink struct {
 	// type has no name.
 	TypePath string `protobuf:"bytes,6,opt,name=type_path,json=typePath,proto3" json:"type_path,omitempty"`
 	// The offset of a package-level error in its program's data, by which processes of the same program identify it; 0 for other errors.
-	Place         int64 `protobuf:"zigzag64,7,opt,name=place,proto3" json:"place,omitempty"`
+	Place int64 `protobuf:"zigzag64,7,opt,name=place,proto3" json:"place,omitempty"`
+	// Whether a Go error has a method Timeout that returns true.
+	Timeout bool `protobuf:"varint,20,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// The registered sentinels that a Go error's own method Is accepts.
+	Matches       []string `protobuf:"bytes,21,rep,name=matches,proto3" json:"matches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +662,20 @@ func (x *ErrorLink) GetPlace() int64 {
 		return x.Place
 	}
 	return 0
+}
+
+func (x *ErrorLink) GetTimeout() bool {
+	if x != nil {
+		return x.Timeout
+	}
+	return false
+}
+
+func (x *ErrorLink) GetMatches() []string {
+	if x != nil {
+		return x.Matches
+	}
+	return nil
 }
 
 // ErrorValue is an error as data. It says what happened, where and why, whether the work may have run, and what the
@@ -890,7 +908,7 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"away_bytes\x18\x06 \x01(\x04R\tawayBytes\x12\x1d\n" +
 	"\n" +
 	"away_stamp\x18\a \x01(\rR\tawayStamp\x12$\n" +
-	"\x0eaway_at_sender\x18\b \x01(\bR\fawayAtSender\"\xd9\x01\n" +
+	"\x0eaway_at_sender\x18\b \x01(\bR\fawayAtSender\"\x8d\x02\n" +
 	"\tErrorLink\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1b\n" +
 	"\ttype_name\x18\x02 \x01(\tR\btypeName\x12\x1e\n" +
@@ -900,7 +918,9 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\apayload\x18\x04 \x01(\v2\x10.mobula.v1.ValueR\apayload\x12\x16\n" +
 	"\x06causes\x18\x05 \x01(\rR\x06causes\x12\x1b\n" +
 	"\ttype_path\x18\x06 \x01(\tR\btypePath\x12\x14\n" +
-	"\x05place\x18\a \x01(\x12R\x05place\"\xd9\x04\n" +
+	"\x05place\x18\a \x01(\x12R\x05place\x12\x18\n" +
+	"\atimeout\x18\x14 \x01(\bR\atimeout\x12\x18\n" +
+	"\amatches\x18\x15 \x03(\tR\amatches\"\xd9\x04\n" +
 	"\n" +
 	"ErrorValue\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.ErrorKindR\x04kind\x12\x18\n" +

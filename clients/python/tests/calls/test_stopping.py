@@ -191,13 +191,14 @@ def test_a_retry_waits(tmp_path, delay, least):
     assert get(pause.remote(tmp_path / "failed")) >= least
 
 
-@pytest.mark.parametrize("name", ["time_limit", "retry_delay"])
+@pytest.mark.parametrize("name", ["time_limit", "retry_delay", "retry_delay_max"])
 def test_what_cannot_be_honoured_is_refused(name, monkeypatch):
     f = mobula.remote(lambda: None)
     for wrong in (-1, True, float("nan"), float("inf"), "1"):
         with pytest.raises((ValueError, TypeError), match=name):
             f.options(**{name: wrong})
     monkeypatch.setattr(session(), "time_options", False)
+    monkeypatch.setattr(session(), "retry_backoff", False)
     with pytest.raises(ValueError, match="earlier version"):
         f.options(**{name: 1}).remote()
 

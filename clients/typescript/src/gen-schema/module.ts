@@ -30,6 +30,7 @@ const optionNames: Readonly<Record<string, string>> = {
   priority: "priority",
   maxRetries: "max_retries",
   retryDelayMs: "retry_delay",
+  retryDelayMaxMs: "retry_delay_max",
   timeLimitMs: "time_limit",
   maxRestarts: "max_restarts",
   maxTaskRetries: "max_task_retries",

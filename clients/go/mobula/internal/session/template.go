@@ -61,6 +61,9 @@ func (s *Session) templateLocked(src TemplateSource) (uint32, error) {
 	if o := m.GetOptions(); (o.GetTimeLimitNs() != 0 || o.GetRetryDelayNs() != 0) && !s.Welcome().GetTimeOptions() {
 		return 0, errors.New("the node has an earlier version, which has no time limits and retry delays: upgrade it")
 	}
+	if m.GetOptions().GetRetryDelayMaxNs() != 0 && !s.Welcome().GetRetryBackoff() {
+		return 0, errors.New("the node has an earlier version, whose retries cannot back off: upgrade it, or remove retry_delay_max")
+	}
 	number, used := t.take()
 	if used {
 		if err := s.sendLocked(mobulav1.FrameKind_FRAME_KIND_TEMPLATE, &mobulav1.Template{Id: number}); err != nil {

@@ -56,7 +56,7 @@ def remote(*args: Any, **options: Any) -> Any:
     Both take these options: num_cpus, num_gpus, memory, resources, accelerator_type, label_selector, fallback_strategy, name, runtime_env,
     scheduling_strategy, priority, enable_task_events and _labels.
 
-    Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, time_limit, max_calls and
+    Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, retry_delay_max, time_limit, max_calls and
     _generator_backpressure_num_objects.
 
     Classes also take max_restarts, max_task_retries, max_pending_calls, max_concurrency, concurrency_groups, allow_out_of_order_execution,

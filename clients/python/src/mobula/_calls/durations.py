@@ -1,4 +1,4 @@
-"""The checks and the encoding of the options ``time_limit`` and ``retry_delay``."""
+"""The checks and the encoding of the options ``time_limit``, ``retry_delay`` and ``retry_delay_max``."""
 
 from __future__ import annotations
 
@@ -27,8 +27,13 @@ def bad_retry_delay(value: float | None) -> str | None:
     return f"retry_delay must be a number of seconds from 0 to 365 days, not {value!r}."
 
 
+def bad_retry_delay_max(value: float | None) -> str | None:
+    """Says what is wrong with the limit of a backoff, or returns None."""
+    return None if bad_retry_delay(value) is None else f"retry_delay_max must be a number of seconds from 0 to 365 days, not {value!r}."
+
+
 def fill_durations(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
-    """Writes both options into a ``task_pb2.Options``. Raises ValueError if the node of the open session would ignore them."""
+    """Writes the options into a ``task_pb2.Options``. Raises ValueError if the node of the open session would ignore them."""
     limit, delay = options.get("time_limit"), options.get("retry_delay")
     if (limit or delay) and process.session is not None and not process.session.time_options:
         raise ValueError("The node has an earlier version, which has no time limits and retry delays. Upgrade it.")
@@ -36,3 +41,7 @@ def fill_durations(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
         out.time_limit_ns = max(1, round(limit * 1e9))
     if delay is not None:
         out.retry_delay_ns = round(delay * 1e9)
+    if most := options.get("retry_delay_max"):
+        if process.session is not None and not process.session.retry_backoff:
+            raise ValueError("The node has an earlier version, whose retries cannot back off. Upgrade it, or remove retry_delay_max.")
+        out.retry_delay_max_ns = max(1, round(most * 1e9))

@@ -55,8 +55,10 @@ def method(*, num_returns: int | str, **options: Unpack[typed.MethodOptions]) ->
 def method(*args: Any, **kwargs: Any) -> Any:
     """Sets options of an actor's method: ``@method(num_returns=2)``, or ``@method`` alone.
 
-    Options: num_returns, concurrency_group, max_task_retries, retry_exceptions, retry_delay, _generator_backpressure_num_objects,
-    enable_task_events. Raises AssertionError for an unknown option, and ValueError or TypeError for an invalid value.
+    Options: num_returns, concurrency_group, max_task_retries, retry_exceptions, retry_delay, retry_delay_max,
+    _generator_backpressure_num_objects, enable_task_events.
+
+    Raises AssertionError for an unknown option, and ValueError or TypeError for an invalid value.
     """
 
     def annotate(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._calls.durations import bad_retry_delay, bad_time_limit
+from mobula._calls.durations import bad_retry_delay, bad_retry_delay_max, bad_time_limit
 from mobula._calls.priority import bad_priority, check_node_applies
 from mobula._calls.strategies import NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupBase, PlacementGroupSchedulingStrategy
 from mobula._session.process import Capture, process
@@ -204,6 +204,7 @@ TASK = {
     "object_store_memory": Option((int, _NONE), lambda x: None if x is None else "Setting 'object_store_memory' is not implemented for tasks"),
     "retry_exceptions": Option((bool, list, tuple), _bad_retry_exceptions, False),
     "retry_delay": Option((float, int, _NONE), bad_retry_delay),
+    "retry_delay_max": Option((float, int, _NONE), bad_retry_delay_max),
     "time_limit": Option((float, int, _NONE), bad_time_limit),
     "_generator_backpressure_num_objects": Option((int, _NONE), _bad_backpressure),
     "_num_objects_per_yield": Option(
@@ -247,6 +248,7 @@ METHOD = {
     "max_task_retries": _count("max_task_retries"),
     "retry_exceptions": Option((bool, list, tuple, _NONE), lambda x: None if x is None else _bad_retry_exceptions(x)),
     "retry_delay": TASK["retry_delay"],
+    "retry_delay_max": TASK["retry_delay_max"],
     "_generator_backpressure_num_objects": TASK["_generator_backpressure_num_objects"],
     "_num_objects_per_yield": TASK["_num_objects_per_yield"],
     "enable_task_events": Option((bool, _NONE)),

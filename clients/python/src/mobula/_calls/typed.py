@@ -299,6 +299,7 @@ class TaskOptions(Options, total=False):
     portable: bool
     retry_exceptions: RetryExceptions
     retry_delay: float | None
+    retry_delay_max: float | None
     time_limit: float | None
     _generator_backpressure_num_objects: int | None
     _num_objects_per_yield: int | None
@@ -335,6 +336,7 @@ class MethodOptions(TypedDict, total=False):
     portable: bool
     retry_exceptions: RetryExceptions
     retry_delay: float | None
+    retry_delay_max: float | None
     tensor_transport: str | None
     _generator_backpressure_num_objects: int | None
     _num_objects_per_yield: int | None

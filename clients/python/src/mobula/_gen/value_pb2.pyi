@@ -146,7 +146,7 @@ class Value(_message.Message):
     def __init__(self, format: _Optional[_Union[ValueFormat, str]] = ..., meta: _Optional[bytes] = ..., buffers: _Optional[_Iterable[bytes]] = ..., refs: _Optional[bytes] = ..., block: _Optional[_Union[Block, _Mapping]] = ..., away_bytes: _Optional[int] = ..., away_stamp: _Optional[int] = ..., away_at_sender: bool = ...) -> None: ...
 
 class ErrorLink(_message.Message):
-    __slots__ = ("message", "type_name", "registered", "payload", "causes", "type_path", "place")
+    __slots__ = ("message", "type_name", "registered", "payload", "causes", "type_path", "place", "timeout", "matches")
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     TYPE_NAME_FIELD_NUMBER: _ClassVar[int]
     REGISTERED_FIELD_NUMBER: _ClassVar[int]
@@ -154,6 +154,8 @@ class ErrorLink(_message.Message):
     CAUSES_FIELD_NUMBER: _ClassVar[int]
     TYPE_PATH_FIELD_NUMBER: _ClassVar[int]
     PLACE_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    MATCHES_FIELD_NUMBER: _ClassVar[int]
     message: str
     type_name: str
     registered: str
@@ -161,7 +163,9 @@ class ErrorLink(_message.Message):
     causes: int
     type_path: str
     place: int
-    def __init__(self, message: _Optional[str] = ..., type_name: _Optional[str] = ..., registered: _Optional[str] = ..., payload: _Optional[_Union[Value, _Mapping]] = ..., causes: _Optional[int] = ..., type_path: _Optional[str] = ..., place: _Optional[int] = ...) -> None: ...
+    timeout: bool
+    matches: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, message: _Optional[str] = ..., type_name: _Optional[str] = ..., registered: _Optional[str] = ..., payload: _Optional[_Union[Value, _Mapping]] = ..., causes: _Optional[int] = ..., type_path: _Optional[str] = ..., place: _Optional[int] = ..., timeout: bool = ..., matches: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ErrorValue(_message.Message):
     __slots__ = ("kind", "message", "execution", "function", "task_id", "attempt", "pid", "node", "stack", "chain", "hint", "call_site", "cause", "reason", "actor_id", "actor_class", "actor_name", "object_id", "detail")

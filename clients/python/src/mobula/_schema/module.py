@@ -170,7 +170,7 @@ class _Module:
         out = {_OPTIONS[k]: _number(v) for k, v in options.items() if k in _OPTIONS and v is not None}
         if options.get("resources"):
             out["resources"] = ",".join(f"{k}:{_number(v)}" for k, v in sorted(options["resources"].items()))
-        for name in ("time_limit", "retry_delay"):
+        for name in ("time_limit", "retry_delay", "retry_delay_max"):
             if options.get(name) is not None:
                 out[name] = f"{options[name]:.9f}".rstrip("0").rstrip(".") + "s"
         retry = options.get("retry_exceptions")

@@ -4,7 +4,7 @@
 
 // Logs, memory, stacks and the status of libraries, for the command line and the dashboard. Nothing here is on the path of a task.
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 import type { Coverage, CoverageJson, LogStream, LogStreamJson } from "./state_pb";
 
@@ -832,6 +832,13 @@ export declare type SampleStacksRequest = Message<"mobula.v1.SampleStacksRequest
    * @generated from field: bool local = 8;
    */
   local: boolean;
+
+  /**
+   * If it is set, only Go workers are selected, and each returns this profile instead of its stacks. A CPU profile needs duration_ms.
+   *
+   * @generated from field: mobula.v1.PprofKind pprof = 9;
+   */
+  pprof: PprofKind;
 };
 
 /**
@@ -895,6 +902,13 @@ export declare type SampleStacksRequestJson = {
    * @generated from field: bool local = 8;
    */
   local?: boolean;
+
+  /**
+   * If it is set, only Go workers are selected, and each returns this profile instead of its stacks. A CPU profile needs duration_ms.
+   *
+   * @generated from field: mobula.v1.PprofKind pprof = 9;
+   */
+  pprof?: PprofKindJson;
 };
 
 /**
@@ -1040,6 +1054,13 @@ export declare type SampledWorker = Message<"mobula.v1.SampledWorker"> & {
    * @generated from field: uint32 samples = 6;
    */
   samples: number;
+
+  /**
+   * The profile that the request has named in its field pprof, in the format of "go tool pprof".
+   *
+   * @generated from field: bytes pprof = 7;
+   */
+  pprof: Uint8Array;
 };
 
 /**
@@ -1089,6 +1110,13 @@ export declare type SampledWorkerJson = {
    * @generated from field: uint32 samples = 6;
    */
   samples?: number;
+
+  /**
+   * The profile that the request has named in its field pprof, in the format of "go tool pprof".
+   *
+   * @generated from field: bytes pprof = 7;
+   */
+  pprof?: string;
 };
 
 /**
@@ -1528,6 +1556,46 @@ export declare type StopResponseJson = {
  * Use `create(StopResponseSchema)` to create a new message.
  */
 export declare const StopResponseSchema: GenMessage<StopResponse, {jsonType: StopResponseJson}>;
+
+/**
+ * PprofKind names a profile of Go's runtime.
+ *
+ * @generated from enum mobula.v1.PprofKind
+ */
+export enum PprofKind {
+  /**
+   * No such profile.
+   *
+   * @generated from enum value: PPROF_KIND_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * Where the process has used CPU time.
+   *
+   * @generated from enum value: PPROF_KIND_CPU = 1;
+   */
+  CPU = 1,
+
+  /**
+   * Where the process has allocated memory, and how much of it is still in use.
+   *
+   * @generated from enum value: PPROF_KIND_HEAP = 2;
+   */
+  HEAP = 2,
+}
+
+/**
+ * PprofKind names a profile of Go's runtime.
+ *
+ * @generated from enum mobula.v1.PprofKind
+ */
+export declare type PprofKindJson = "PPROF_KIND_UNSPECIFIED" | "PPROF_KIND_CPU" | "PPROF_KIND_HEAP";
+
+/**
+ * Describes the enum mobula.v1.PprofKind.
+ */
+export declare const PprofKindSchema: GenEnum<PprofKind, PprofKindJson>;
 
 /**
  * InspectService inspects the work of a cluster, and stops that work. Any node answers for the whole cluster: it sends

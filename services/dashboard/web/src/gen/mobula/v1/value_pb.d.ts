@@ -278,6 +278,20 @@ export declare type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
    * @generated from field: sint64 place = 7;
    */
   place: bigint;
+
+  /**
+   * Whether a Go error has a method Timeout that returns true.
+   *
+   * @generated from field: bool timeout = 20;
+   */
+  timeout: boolean;
+
+  /**
+   * The registered sentinels that a Go error's own method Is accepts.
+   *
+   * @generated from field: repeated string matches = 21;
+   */
+  matches: string[];
 };
 
 /**
@@ -336,6 +350,20 @@ export declare type ErrorLinkJson = {
    * @generated from field: sint64 place = 7;
    */
   place?: string;
+
+  /**
+   * Whether a Go error has a method Timeout that returns true.
+   *
+   * @generated from field: bool timeout = 20;
+   */
+  timeout?: boolean;
+
+  /**
+   * The registered sentinels that a Go error's own method Is accepts.
+   *
+   * @generated from field: repeated string matches = 21;
+   */
+  matches?: string[];
 };
 
 /**
