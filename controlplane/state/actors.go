@@ -34,19 +34,20 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d actors are alive, the limit is %d", live, s.limits.GetLiveActors())
 	}
 	actor := &mobulav1.ActorRecord{
-		ActorId:       c.GetActorId(),
-		JobId:         c.GetJobId(),
-		Status:        mobulav1.ActorStatus_ACTOR_STATUS_PENDING,
-		Class:         c.GetClass(),
-		Name:          c.GetName(),
-		Namespace:     c.GetNamespace(),
-		Detached:      c.GetDetached(),
-		MaxRestarts:   c.GetMaxRestarts(),
-		Incarnation:   1,
-		Node:          node.GetRef(),
-		Home:          node.GetRef(),
-		Spec:          c.GetSpec(),
-		CreatedUnixNs: s.now,
+		ActorId:        c.GetActorId(),
+		JobId:          c.GetJobId(),
+		Status:         mobulav1.ActorStatus_ACTOR_STATUS_PENDING,
+		Class:          c.GetClass(),
+		Name:           c.GetName(),
+		Namespace:      c.GetNamespace(),
+		Detached:       c.GetDetached(),
+		OutlivesDriver: c.GetOutlivesDriver() && !c.GetDetached(),
+		MaxRestarts:    c.GetMaxRestarts(),
+		Incarnation:    1,
+		Node:           node.GetRef(),
+		Home:           node.GetRef(),
+		Spec:           c.GetSpec(),
+		CreatedUnixNs:  s.now,
 	}
 	s.putActor(actor)
 	if c.GetName() != "" {
@@ -57,9 +58,13 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 	return about(ok(), actor)
 }
 
-// mayCreate returns a refusal if a job cannot create another actor. A finished job may still create detached actors while one of its actors
-// is alive, because detached actors can create others.
+// mayCreate returns a refusal if a job cannot create another actor. A detached actor opens a closed job again, because its record may come
+// from another node than the job's end, and may have been overtaken.
 func (s *State) mayCreate(c *mobulav1.CreateActor) *mobulav1.CommandResult {
+	job, exists := s.jobs.get(string(c.GetJobId()))
+	if s.keepsJobsOpen() && (c.GetDetached() && exists || c.GetOutlivesDriver() && job.GetOpen()) {
+		return nil
+	}
 	if c.GetDetached() && len(s.liveActorsByJob.keys(string(c.GetJobId()), 1)) > 0 {
 		return nil
 	}
@@ -286,4 +291,7 @@ func (s *State) forgetActor(key string) {
 
 func (s *State) putActor(a *mobulav1.ActorRecord) {
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Actor{Actor: a}})
+	if a.GetDetached() && s.keepsJobsOpen() {
+		s.affectedJobs = append(s.affectedJobs, string(a.GetJobId()))
+	}
 }

@@ -14,6 +14,7 @@
 //     longest is forgotten first. A request id below the window is answered FORGOTTEN, never applied.
 //   - A dead node changes nothing. A batch from a node names the node's epoch, and its commands are refused unless that epoch is alive.
 //     The exception is RegisterNode.
+//   - A job that has ended is open for exactly as long as it has a live detached actor. The actors that outlive its driver end when it closes.
 //   - An entry that holds an unknown command, or has an unknown version, is refused with a [HaltError] before anything of it is
 //     applied. The caller must stop applying for good: skipping would make replicas differ.
 //   - What a node has to do because of a change is an effect. It waits in the state, and so in snapshots, until the node

@@ -52,6 +52,7 @@ func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause
 	next := proto.CloneOf(job)
 	next.Status, next.Cause = status, cause
 	next.EndedUnixNs, next.EndedRevision = s.now, s.advance()
+	next.Open = s.keepsJobsOpen() && s.hasDetached(string(job.GetJobId()))
 	s.putJob(next)
 	s.endWorkOf(string(job.GetJobId()))
 	for _, node := range s.toldOfEnd(job) {
@@ -59,8 +60,29 @@ func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause
 	}
 }
 
-// toldOfEnd returns the nodes that get an effect when a job ends. Only the driver's node acts on it, and that node then tells its peers. It
-// needs no effect if it has reported the end itself.
+// keepsJobsOpen reports whether the rules of the entry know open jobs.
+func (s *State) keepsJobsOpen() bool { return s.version == 0 || s.version >= 3 }
+
+// hasDetached reports whether a job has a live detached actor. Shard 0 has all of those.
+func (s *State) hasDetached(job string) bool { return len(s.detachedByJob.keys(job, 1)) > 0 }
+
+// openOrCloseJobs makes each ended job that the command has affected open if it has a detached actor, and closed otherwise. It runs after the
+// command, because closing a job ends actors that the command may still be going through.
+func (s *State) openOrCloseJobs() {
+	jobs := s.affectedJobs
+	s.affectedJobs = nil
+	for _, id := range jobs {
+		if job, exists := s.jobs.get(id); exists && !runs(job) && job.GetOpen() != s.hasDetached(id) {
+			next := proto.CloneOf(job)
+			next.Open, next.EndedRevision = !job.GetOpen(), s.advance()
+			s.putJob(next)
+			s.endWorkOf(id)
+		}
+	}
+}
+
+// toldOfEnd returns the nodes that get an effect when a job ends. Only the driver's node gets one, so that it stops the driver. It needs no
+// effect if it has reported the end itself. The other nodes hear of the end from their peers, or read the job's record.
 func (s *State) toldOfEnd(job *mobulav1.JobRecord) (nodes []*mobulav1.NodeRef) {
 	if s.version == 1 {
 		for _, node := range s.nodes.from("") {
@@ -76,16 +98,17 @@ func (s *State) toldOfEnd(job *mobulav1.JobRecord) (nodes []*mobulav1.NodeRef) {
 	return []*mobulav1.NodeRef{job.GetNode()}
 }
 
-// endWorkOf ends the actors of a job, but for detached ones, and has its lineage swept.
+// endWorkOf ends the actors of an ended job, except for the detached ones. Their descendants and the lineage stay while the job is open.
 func (s *State) endWorkOf(id string) {
+	job, _ := s.jobs.get(id)
 	ended := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED, Message: fmt.Sprintf("job %x ended", id)}
 	for _, key := range s.liveActorsByJob.keys(id, s.actors.len()) {
-		if actor, _ := s.actors.get(key[idSize:]); !actor.GetDetached() {
+		if actor, _ := s.actors.get(key[idSize:]); !actor.GetDetached() && (!actor.GetOutlivesDriver() || !job.GetOpen()) {
 			s.finalizeActor(actor, ended)
 			s.releaseName(actor)
 		}
 	}
-	if len(s.lineageByJob.keys(id, 1)) > 0 {
+	if !job.GetOpen() && len(s.lineageByJob.keys(id, 1)) > 0 {
 		s.sweeping += id
 	}
 }

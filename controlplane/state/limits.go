@@ -44,7 +44,8 @@ const (
 //
 //   - Version 1 sends the end of a job to every node, and refuses that end or a drain if the outbox is full.
 //   - Version 2 adds Batch.sender, and refuses the commands of a dead node.
-const EntryVersion = 2
+//   - Version 3 keeps a job open while it has a detached actor, and adds CreateActor.outlives_driver.
+const EntryVersion = 3
 
 // idSize is the length of node, job, actor, task, worker and client ids.
 const idSize = 16

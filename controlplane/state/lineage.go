@@ -12,7 +12,8 @@ func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
 	bytes, job := s.lineageBytes, ""
 	for _, r := range c.GetRecords() {
 		if string(r.GetJobId()) != job {
-			if _, refused := s.running(r.GetJobId()); refused != nil {
+			record, _ := s.jobs.get(string(r.GetJobId()))
+			if _, refused := s.running(r.GetJobId()); refused != nil && !record.GetOpen() {
 				return refused
 			}
 			job = string(r.GetJobId())

@@ -37,6 +37,7 @@ func Merge(views Views, nowUnixNs int64) *State {
 			s.takeBack(v)
 		}
 	}
+	s.openOrCloseJobs()
 	s.prune()
 	s.changes = nil
 	return s

@@ -12,7 +12,7 @@ import (
 // Before using such a shard, a caller ensures that its cluster revision has reached that of shard 0. A command that was on its way when its
 // sender died may still arrive before the Mirror. It then counts as older than the death, whose consequences apply to what it has written.
 //
-// A node or job only moves forward (alive, draining, dead, next epoch), and a record that is not ahead of the copy is ignored. Any server
+// A node or job only moves forward (alive, draining, dead, next epoch; a later ended_revision), and a record that is not ahead of the copy is ignored. Any server
 // may therefore send a Mirror, twice or late.
 //
 // Shard 0 keeps a journal of recent changes, so that the other shards apply them one by one, with the same consequences. A mirror that is
@@ -102,8 +102,12 @@ func changedJobs(zero, shard *View) (records []*mobulav1.Record) {
 		}
 	}
 	for id, job := range shard.jobs.from("") {
-		if runs(job) && !zero.jobs.has(id) {
+		if open := job.GetOpen(); (runs(job) || open) && !zero.jobs.has(id) {
+			last := job.GetEndedRevision()
 			job = &mobulav1.JobRecord{JobId: job.GetJobId(), Node: job.GetNode(), Status: mobulav1.JobStatus_JOB_STATUS_STOPPED}
+			if open {
+				job.EndedRevision = last + 1
+			}
 			records = append(records, &mobulav1.Record{Kind: &mobulav1.Record_Job{Job: job}})
 		}
 	}
@@ -114,7 +118,12 @@ func nodeAhead(node, old *mobulav1.NodeRecord) bool {
 	return cmp.Or(cmp.Compare(node.GetRef().GetEpoch(), old.GetRef().GetEpoch()), cmp.Compare(node.GetStatus(), old.GetStatus())) > 0
 }
 
-func jobAhead(job, old *mobulav1.JobRecord) bool { return old == nil || (runs(old) && !runs(job)) }
+func jobAhead(job, old *mobulav1.JobRecord) bool {
+	if old == nil || runs(old) {
+		return old == nil || !runs(job)
+	}
+	return job.GetEndedRevision() > old.GetEndedRevision() && (job.GetOpen() || old.GetOpen())
+}
 
 func runs(j *mobulav1.JobRecord) bool { return j.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING }
 

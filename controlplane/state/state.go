@@ -54,6 +54,8 @@ type State struct {
 	mutated bool              // Whether the command has advanced the revision.
 	changes []Change
 	effects bool
+
+	affectedJobs []string // The jobs whose detached actors the command has changed.
 }
 
 // tables is all that is in a snapshot and in the hash.
@@ -173,6 +175,7 @@ func (s *State) applyCommand(c *mobulav1.Command) *mobulav1.CommandResult {
 		result = refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "%v", err)
 	} else if result = s.refuseDeadSender(c); result == nil {
 		result = s.dispatch(c)
+		s.openOrCloseJobs()
 		if s.slots != (Slots{}) { // A shard that is adopting has not got its limits yet.
 			s.prune()
 		}

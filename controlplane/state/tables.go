@@ -12,12 +12,13 @@ import (
 // have an index, so the two agree.
 type indexes struct {
 	liveActorsByJob  tree[struct{}] // job, actor
+	detachedByJob    tree[struct{}] // job, live detached actor
 	liveActorsByNode tree[struct{}] // node epoch, actor
 	liveJobsByNode   tree[struct{}] // node epoch, job
 	lineageByJob     tree[struct{}] // job, task
 	idleClients      tree[struct{}] // last batch, client
 	deadNodes        tree[struct{}] // revision of the end, node
-	endedJobs        tree[struct{}] // revision of the end, job
+	endedJobs        tree[struct{}] // revision of the end, job that is not open
 	deadActors       tree[struct{}] // revision of the end, actor
 	keyBytes         uint64
 	lineageBytes     uint64
@@ -67,7 +68,7 @@ func (s *State) indexJob(r *mobulav1.JobRecord, in bool) {
 	id := string(r.GetJobId())
 	if r.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING {
 		index(&s.liveJobsByNode, epochKey(r.GetNode())+id, in)
-	} else {
+	} else if !r.GetOpen() {
 		index(&s.endedJobs, ordinal(r.GetEndedRevision())+id, in)
 	}
 }
@@ -89,6 +90,9 @@ func (s *State) indexActor(r *mobulav1.ActorRecord, in bool) {
 	}
 	index(&s.liveActorsByJob, string(r.GetJobId())+id, in)
 	index(&s.liveActorsByNode, epochKey(r.GetNode())+id, in)
+	if r.GetDetached() {
+		index(&s.detachedByJob, string(r.GetJobId())+id, in)
+	}
 }
 
 func (s *State) setActor(r *mobulav1.ActorRecord) {

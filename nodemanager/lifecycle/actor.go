@@ -81,7 +81,6 @@ type Actor struct {
 	killedStart       killedStart
 	death             *mobulav1.ErrorValue
 	diedAt            int64
-	remoteOwner       *RemoteOwner
 	unreachable       bool // no handle to the actor remains
 	killPending       bool // see ExpectKill
 	livesRemotely     bool // see LivesRemotely
@@ -109,8 +108,6 @@ func (a *Actor) Init(t *Task, record ActorRecord) {
 	a.outlivesDriver = a.class.Detached || t.OutlivesDriver
 	if a.class.Detached {
 		t.Spec.Job.detached++
-	} else {
-		a.remoteOwner = t.remoteOwner()
 	}
 	t.actor = a
 }
@@ -162,7 +159,7 @@ func (a *Actor) DiedAt() int64 { return a.diedAt }
 // Unreachable reports whether no handle to the actor remains.
 func (a *Actor) Unreachable() bool { return a.unreachable }
 
-// OutlivesDriver reports whether the actor outlives its driver, unless its RemoteOwner is lost.
+// OutlivesDriver reports whether the actor outlives its driver.
 func (a *Actor) OutlivesDriver() bool { return a.outlivesDriver }
 
 // IsRestartTask reports whether t is the constructor task of a restart in progress.

@@ -11,8 +11,8 @@ import (
 // Job is the lifecycle state of the work that one driver has started. The node manager embeds it in its own record of the job.
 //
 // A detached actor outlives its driver and still needs its job. The job therefore continues without a driver until its last detached
-// actor has died. Work that descends from a detached actor, through any number of calls, also outlives the driver. All other work of the
-// job stops when the driver exits.
+// actor has died. If the job has reached several nodes, only its record in the control plane says when that is. Work that descends from a
+// detached actor, through any number of tasks and actors, also outlives the driver. All other work of the job stops when the driver exits.
 type Job struct {
 	// Record is the node manager's record. It names the job in messages.
 	Record fmt.Stringer
@@ -25,6 +25,8 @@ type Job struct {
 	sched      *scheduler.Job
 	detached   int     // number of detached actors that are not dead
 	paused     []*Task // tasks that are waiting out a pause before a retry
+	open       bool    // another node may have a detached actor of the job
+	outlived   bool    // a detached actor is known to have outlived the driver
 	driverless bool
 	ended      bool
 }
@@ -38,58 +40,96 @@ func (j *Job) Ended() bool { return j.ended }
 // HasDetached reports whether the job has a detached actor that is not dead.
 func (j *Job) HasDetached() bool { return j.detached > 0 }
 
-// DriverReturned records that a job which has continued without its driver is connected to the driver's node again.
-func (j *Job) DriverReturned() { j.driverless = false }
+// Driverless reports whether the job continues although its driver has exited.
+func (j *Job) Driverless() bool { return j.driverless }
+
+// Share records that the job has reached another node. It then does not end before JobRecorded says that it is closed.
+func (j *Job) Share() { j.open = true }
+
+// Open reports whether another node may have a detached actor of the job.
+func (j *Job) Open() bool { return j.open }
 
 // PausedTasks returns the tasks that are waiting out a pause before a retry. The scheduler does not know them.
 func (j *Job) PausedTasks() []*Task { return j.paused }
 
 // OutlivesDriver reports whether work that the executor submits from inside the task parent outlives the driver. parent is nil for work
-// that is submitted outside any task.
+// that is submitted outside any task. The work that a call starts belongs to the called actor.
 func (x *Executor) OutlivesDriver(j *Job, parent *Task) bool {
-	if j.driverless {
-		return true // only work that outlives the driver remains
-	}
 	if parent != nil {
-		return parent.OutlivesDriver || parent.actor != nil && parent.actor.outlivesDriver
+		return !parent.StopsWithDriver()
 	}
 	for _, a := range x.actors { // the submitter is a goroutine or thread of one of these actors
 		if a.outlivesDriver {
 			return true
 		}
 	}
-	return false
+	return j.driverless // only work that outlives the driver remains
+}
+
+// StopsWithDriver reports whether the exit of the driver stops the task. A constructor or a call stops with its actor.
+func (t *Task) StopsWithDriver() bool {
+	if t.actor != nil {
+		return !t.actor.outlivesDriver
+	}
+	return !t.OutlivesDriver
 }
 
 // DriverGone records that a job's driver has exited. It emits DetachJob or EndJob.
 func (l *Machine) DriverGone(j *Job) {
 	switch {
 	case j.ended || j.driverless:
-	case j.detached > 0:
+	case j.detached > 0 || j.open:
 		l.emit(Effect{Kind: DetachJob, Job: j})
 	default:
 		l.emit(Effect{Kind: EndJob, Job: j})
 	}
 }
 
-// JobDetached stops the work that does not outlive the driver. actors and tasks are all those of the job.
-func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64) {
-	gone := j.EndError()
-	j.driverless = true
-	l.OwnerGone(actors, tasks, gone, now)
+// JobRecorded records whether any node has a detached actor of a job. It emits EndJob if the driver has exited and nothing keeps the job.
+// A detached actor on this node keeps the job even if it has no record yet.
+func (l *Machine) JobRecorded(j *Job, open bool) {
+	j.open, j.outlived = open, j.outlived || open
+	l.endIfClosed(j)
 }
 
-// OwnerGone stops actors and function tasks whose owner is gone, except those that outlive the driver.
+func (l *Machine) endIfClosed(j *Job) {
+	if j.driverless && !j.open && j.detached == 0 && !j.ended {
+		l.emit(Effect{Kind: EndJob, Job: j})
+	}
+}
+
+// JobDetached stops the work that does not outlive the driver. actors and tasks are all those of the job. An idle actor ends in an orderly way.
+func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64) {
+	gone := j.ExitError()
+	j.driverless, j.outlived = true, j.detached > 0
+	for _, a := range actors {
+		if !a.outlivesDriver {
+			l.TerminateActor(a, gone, a.state != Alive || len(a.inFlight) > 0, now)
+		}
+	}
+	for _, t := range tasks {
+		if t.StopsWithDriver() {
+			l.stopFunction(t, gone, now)
+		}
+	}
+}
+
+// OwnerGone stops actors and function tasks whose owner is gone, except for detached actors.
 func (l *Machine) OwnerGone(actors []*Actor, tasks []*Task, gone *mobulav1.ErrorValue, now int64) {
 	for _, a := range actors {
-		if a.StopsWithDriver() {
+		if !a.class.Detached {
 			l.TerminateActor(a, gone, true, now)
 		}
 	}
 	for _, t := range tasks {
-		if t.StopsWithDriver() && t.Spec.Kind == Function {
-			l.Stop(t, gone, t.executor != nil && t.executor.isolated, now)
-		}
+		l.stopFunction(t, gone, now)
+	}
+}
+
+// stopFunction stops a task if it is a function task. It kills no process that may have other work.
+func (l *Machine) stopFunction(t *Task, gone *mobulav1.ErrorValue, now int64) {
+	if t.Spec.Kind == Function {
+		l.Stop(t, gone, t.executor != nil && t.executor.isolated, now)
 	}
 }
 
@@ -125,19 +165,23 @@ func (l *Machine) detachedActorDied(a *Actor) {
 		return
 	}
 	j := a.creation.Spec.Job
-	if j.detached--; j.driverless && j.detached == 0 {
-		l.emit(Effect{Kind: EndJob, Job: j})
+	j.detached--
+	l.endIfClosed(j)
+}
+
+// ExitError returns the error for work that is stopped because the job's driver has exited.
+func (j *Job) ExitError() *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: cmp.Or(j.StopReason, fmt.Sprintf("the driver of job %v has exited", j.Record)),
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}
 }
 
-// EndError returns the error for work that is stopped because its job has finished or lost its driver.
+// EndError returns the error for work that is stopped because its job has finished.
 func (j *Job) EndError() *mobulav1.ErrorValue {
-	why := cmp.Or(j.StopReason, fmt.Sprintf("the driver of job %v has exited", j.Record))
-	if j.driverless {
-		why = fmt.Sprintf("job %v finished when its last detached actor died", j.Record)
+	e := j.ExitError()
+	if j.outlived {
+		e.Message = fmt.Sprintf("job %v finished when its last detached actor died", j.Record)
 	}
-	return &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: why,
-		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-	}
+	return e
 }

@@ -85,7 +85,7 @@ type Task struct {
 	// Args is the number of arguments that are refs. The node manager sets it. Args and OutlivesDriver are stored here because they fit
 	// into the struct's padding.
 	Args uint16
-	// OutlivesDriver means that the task keeps running after its driver exits, unless its RemoteOwner is lost.
+	// OutlivesDriver means that the task keeps running after its driver exits.
 	OutlivesDriver bool
 	// ArgFailed means that an argument has failed. The task does not run, and fails when its turn comes.
 	ArgFailed bool
@@ -106,7 +106,6 @@ type Extra struct {
 	// LineageOrder is set for a call that reconstructs lost results. It sorts such calls in the order in which they first finished, from 1.
 	LineageOrder    uint64
 	stopped         *mobulav1.ErrorValue // why the task was stopped; its outcome unless it succeeds
-	remoteOwner     *RemoteOwner         // set if the task descends from a detached actor through a peer
 	interruption    *mobulav1.ErrorValue // why a call that awaits a new route was interrupted; nil if it has not started
 	returned        mobulav1.CallReturn  // why a peer's call goes back to that peer
 	laterAttempts   []*Task              // the retries of a peer's call that wait until this attempt has ended

@@ -68,8 +68,12 @@ type actorCheckpoint struct {
 // actorLineage is an actor's part in the reconstruction of lost objects.
 type actorLineage struct {
 	reconstruction.Actor
-	hasRecord bool // the actor has a lineage record
+	hasRecord bool  // the actor has a lineage record
+	takenOver *link // the closed link whose peer may restart the actor from that record
 }
+
+// expectTakeover notes that the link to the node for which the actor's record was written has closed.
+func (l *actorLineage) expectTakeover(lost *link) { l.takenOver = lost }
 
 // recordAttempted notes the lineage record that was created for the actor. r is nil if none could be created.
 func (l *actorLineage) recordAttempted(r *ownertransfer.Record) { l.hasRecord = r != nil }

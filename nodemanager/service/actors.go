@@ -81,7 +81,7 @@ type actorPersister interface {
 
 // ownerWaiter delays the record of an actor's death while its owner may still restart the actor.
 type ownerWaiter interface {
-	afterOwnerIsGone(a *actor, record func()) bool
+	afterOwnerIsGone(a *actor, owner *link, record func()) bool
 }
 
 // holderFinder deals with the actor that has a name for which a new actor has asked. Both methods call then under the lock.

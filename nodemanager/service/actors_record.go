@@ -45,7 +45,11 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 			ab.recordDeath(a, death, true)
 		}
 	}
-	if !a.lostItsOwner(death) || !ab.fencer.afterOwnerIsGone(a, record) {
+	switch {
+	case a.lineage.hasRecord && !a.job.Driverless() && ab.jobs.presumedDead(a.job): // The new owner may restart the actor.
+		a.lineage.expectTakeover(a.job.newOwnerLink())
+		ab.fencer.afterOwnerIsGone(a, a.lineage.takenOver, record)
+	case !a.lostItsOwner(death) || !ab.fencer.afterOwnerIsGone(a, a.creation.from.link, record):
 		record()
 	}
 }
@@ -75,20 +79,17 @@ func (ab *actorTable) disown(a *actor) {
 	ab.dead = without(ab.dead, a)
 }
 
-// recordedAsDetached reports whether an actor's record outlives its job. The driver's node cannot take over an actor with such a record.
-// So a restartable actor that this node creates for a peer's work gets an ordinary record, if this node knows the driver's node.
-func (a *actor) recordedAsDetached() bool {
-	mayBeTakenOver := a.HasRemoteOwner() && !a.creation.forwardedHere() && a.job.driverNode.known() && a.tmpl.options.GetMaxRestarts() != 0
-	return a.OutlivesDriver() && !mayBeTakenOver
-}
+// outlivesDriver reports whether a record is that of a detached actor, or of a descendant of one.
+func outlivesDriver(r *mobulav1.ActorRecord) bool { return r.GetDetached() || r.GetOutlivesDriver() }
 
 // recordCreation records that an actor is being created. If done is not nil, it gets the control plane's answer.
 func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
 	o := a.tmpl.options
 	m := &mobulav1.CreateActor{
 		ActorId: a.id[:], JobId: a.job.id[:], Class: a.tmpl.frame.GetClass(), MaxRestarts: o.GetMaxRestarts(), Node: ab.nodeRef(),
-		Detached: a.recordedAsDetached(),
+		Detached: a.detached(), OutlivesDriver: a.OutlivesDriver(),
 	}
+	ab.jobs.recordRemoteStart(a.job)
 	if a.name != "" {
 		m.Name, m.Namespace, m.GetIfExists = a.name, a.namespace, o.GetGetIfExists()
 	}
@@ -115,10 +116,10 @@ func (ab *actorTable) recordAlive(a *actor) {
 
 // recordDeath records the end of an actor's incarnation. final says that no restart follows.
 func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bool) {
-	if a.job.Ended() && !a.OutlivesDriver() {
+	if (a.job.Ended() || a.job.Driverless()) && !a.OutlivesDriver() {
 		return // The control plane marked the actor dead when the job ended.
 	}
-	if a.lineage.hasRecord && ab.jobs.presumedDead(a.job) || ab.loop.closing() && keepsDetached(ab.shared) && a.detached() {
+	if ab.loop.closing() && (a.lineage.hasRecord || keepsDetached(ab.shared) && a.detached()) {
 		return // A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
 	}
 	kind := a.takeCauseKind(final)

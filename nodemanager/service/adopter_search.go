@@ -43,7 +43,7 @@ func (ad *adopter) search(ctx context.Context, s *session, oid id.Object, holder
 func (ad *adopter) findDetached(holder *session, aid id.Actor) *mobulav1.ErrorValue {
 	q, r := &mobulav1.GetActor{ActorId: aid[:]}, new(mobulav1.Reply)
 	_, record, _, err := ad.resolver.readActor(q)
-	if err == nil && !record.GetDetached() {
+	if err == nil && !outlivesDriver(record) {
 		hint := "create the actor again, or make it detached"
 		if record != nil && record.GetMaxRestarts() == 0 {
 			hint += " and give it max_restarts"

@@ -9,7 +9,7 @@ import (
 )
 
 // sortedIDs returns the keys of m in order, so that behaviour does not depend on the map's order.
-func sortedIDs[K id.Actor | id.Worker, V any](m map[K]V) []K {
+func sortedIDs[K id.Actor | id.Job | id.Worker, V any](m map[K]V) []K {
 	keys := make([]K, 0, len(m))
 	for k := range m {
 		keys = append(keys, k)

@@ -180,7 +180,14 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		peerAliases: make(map[id.Actor]id.Actor),
 		created:     make(chan struct{}, 1),
 	}
+	n.follower = &jobFollower{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		jobs:     n.jobs,
+	}
 	n.peers = &peerLinks{
+		follower:    n.follower,
 		shared:      n.shared,
 		loop:        n.loop,
 		storage:     n.storage,
@@ -471,13 +478,14 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		spillback:      n.spillback,
 		ownerTransfers: n.ownerTransfers,
 	}
-	n.relinker = &driverRelinker{
-		shared: n.shared,
-		loop:   n.loop,
-		jobs:   n.jobs,
-		actors: n.actors,
-		peers:  n.peers,
-		groups: n.groups,
+	n.driverRoutes = &driverRoutes{
+		shared:   n.shared,
+		loop:     n.loop,
+		jobs:     n.jobs,
+		follower: n.follower,
+		actors:   n.actors,
+		peers:    n.peers,
+		groups:   n.groups,
 	}
 	n.watcher = &nodeWatcher{
 		shared:  n.shared,
@@ -631,6 +639,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		workers:   n.workers,
 		output:    n.output,
 		peers:     n.peers,
+		follower:  n.follower,
 	}
 }
 

@@ -189,7 +189,7 @@ func (n *Node) controlEffect(e *mobulav1.Effect) {
 		if len(k.EndJob.GetJobId()) != 16 {
 			return
 		}
-		// Only the driver's node acts, because only it knows what outlives the driver. It then tells the other nodes.
+		// The driver's node stops the driver. The exit of the driver then ends the job as usual.
 		if j := n.jobs.get([16]byte(k.EndJob.GetJobId())); j != nil && j.driver != nil && j.driverLink == nil {
 			j.driver.conn.Fail(errors.New("the control plane ended the job"))
 		}

@@ -90,6 +90,18 @@ func (fe *fencer) nodeLost(l *link) {
 	}
 }
 
+// expectTakeover notes which actors of this node the peer of a closed link may take over. They run on, unless that peer fences the link.
+func (fe *fencer) expectTakeover(l *link) {
+	if l != l.job.newOwnerLink() {
+		return
+	}
+	for a := range fe.actors.values() {
+		if a.job == l.job && a.lineage.hasRecord {
+			a.lineage.expectTakeover(l)
+		}
+	}
+}
+
 // delay makes the constructor of a restart wait for the fence.
 func (f *linkFence) delay(t *task) {
 	t.Await()
@@ -221,10 +233,11 @@ func (fe *fencer) seemsGone(ctx context.Context, l *link, lost time.Time) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// afterOwnerIsGone calls record under the lock once the owner of a stopped actor is gone, or after ownerWait. It does not call record if the
-// owner fences the link first. It returns false if the owner would not do that.
-func (fe *fencer) afterOwnerIsGone(a *actor, record func()) bool {
-	l, lost := a.creation.from.link, time.Now()
+// afterOwnerIsGone calls record under the lock once the owner of a stopped actor is gone, or after ownerWait. l is the closed link to the
+// owner, or to the node that may take the actor over. If that node fences the link first, record is not called. afterOwnerIsGone returns false
+// if no fence can come.
+func (fe *fencer) afterOwnerIsGone(a *actor, l *link, record func()) bool {
+	lost := time.Now()
 	return fe.cfg.HeartbeatInterval > 0 && fe.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(fe.ctx, ownerWait+fe.cfg.ExtraLease)
 		defer cancel()
@@ -270,11 +283,11 @@ func (fe *fencer) onRequest(name string, jid id.Job) {
 			if !closed || a.Remote() || a.job.id != jid {
 				continue
 			}
-			if isFenced(a.creation.from.link) {
+			if isFenced(a.creation.from.link) || isFenced(a.lineage.takenOver) {
 				fe.actors.disown(a)
 				fe.actors.end(a, a.Identity().OwnerDied(), true)
 			}
-			if w := fe.lingeringWorker(a); w != nil { // The actors that this node owned were stopped when the link closed.
+			if w := fe.lingeringWorker(a); w != nil { // The actor may have been stopped when the link closed.
 				fe.workers.kill(w, fmt.Sprintf("actor %s is restarted on another node", a))
 				exiting = append(exiting, w)
 			}

@@ -100,7 +100,11 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 			if len(m.GetAlias()) > 0 {
 				return n.actors.onAlias(m.GetAlias())
 			}
-			n.loop.send(s.job.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, m)
+			if m.GetDriverExited() {
+				n.follower.onDriverExited(s.job)
+			} else {
+				n.loop.send(s.job.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, m)
+			}
 			return nil
 		})
 	case mobulav1.FrameKind_FRAME_KIND_HOLD:
@@ -113,7 +117,11 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 			if err := n.templates.onTemplate(s, m); err != nil {
 				return err
 			}
-			return onPeerTemplate(s.link, s.template(number))
+			err := onPeerTemplate(s.link, s.template(number))
+			if s.job.Driverless() { // The job may have had only calls on this node.
+				n.follower.follow(s.job)
+			}
+			return err
 		})
 	case mobulav1.FrameKind_FRAME_KIND_REPLY:
 		return true, handle(s, payload, n.peers.onReply)

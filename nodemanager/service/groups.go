@@ -73,8 +73,7 @@ type placementGroup struct {
 	detached    bool   // the group outlives its job
 	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
 
-	outlivesDriver bool                   // the group may have been created by work that outlives the driver
-	remoteOwner    *lifecycle.RemoteOwner // the peer on which that work depends, or nil
+	outlivesDriver bool // the group may have been created by work that outlives the driver
 
 	// The fields below are set if a peer owns the group and has reserved some of its bundles on this node.
 	partial  bool
@@ -128,10 +127,7 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 		State: mobulav1.PlacementGroupInfo_STATE_PENDING,
 	}
 	p.partial, p.from = s.link != nil, s.link
-	if w := s.worker; w != nil {
-		p.outlivesDriver = w.OutlivesDriver(&s.job.Job, nil) || len(w.Actors()) == 0 && s.job.HasDetached()
-		p.remoteOwner = w.RemoteOwner(nil)
-	}
+	p.outlivesDriver = s.worker != nil && pg.tasks.runsForDetached(s.worker)
 	pg.tasks.noteGroup(s.worker, p)
 	pg.byID[p.id] = p
 	pg.reportToDriverNode(p)
@@ -358,12 +354,10 @@ func (pg *placementGroups) removeAllOf(j *job) {
 }
 
 // stopsWithDriver reports whether neither the group nor its creator would outlive the driver.
-func (p *placementGroup) stopsWithDriver() bool {
-	return !p.detached && (!p.outlivesDriver || p.remoteOwner.Lost())
-}
+func (p *placementGroup) stopsWithDriver() bool { return !p.detached && !p.outlivesDriver }
 
-// removeWithDriver removes the groups of a job whose driver has exited, while detached actors keep the job running. A group stays if such an
-// actor runs in it.
+// removeWithDriver removes the groups of a job whose driver has exited, while detached actors may keep the job open. A group stays if an
+// actor that outlives the driver runs in it.
 func (pg *placementGroups) removeWithDriver(j *job) {
 	used := make(map[*placementGroup]bool)
 	for a := range pg.actors.values() {

@@ -238,7 +238,11 @@ func (j *job) useRemoteProgram(executable *os.File) {
 }
 
 // reachDriverOver makes l the driver link. s is the session of that link.
-func (j *job) reachDriverOver(l *link, s *session) { j.driverLink, j.driver = l, s }
+func (j *job) reachDriverOver(l *link, s *session) {
+	if j.driverLink = l; !j.Driverless() {
+		j.driver = s
+	}
+}
 
 // replaceDriverLink makes an open link to the driver's node the driver link.
 func (j *job) replaceDriverLink(l *link) {
@@ -263,8 +267,11 @@ func (j *job) changeNewOwner(node id.Node) {
 // learnDriverNode records the driver's node, as a peer has named it.
 func (j *job) learnDriverNode(node driverNode) { j.driverNode = node }
 
-// detachDriver notes that the driver has exited or cannot be reached.
-func (j *job) detachDriver() { j.driver, j.driverNode = nil, driverNode{} }
+// noteStartRecorded notes that this node has recorded the start of a remote job.
+func (j *job) noteStartRecorded() { j.driverNode.recorded = true }
+
+// detachDriver notes that the driver has exited.
+func (j *job) detachDriver() { j.driver = nil }
 
 // addEnvironment registers a runtime environment that must be set up.
 func (j *job) addEnvironment(e *environment) {

@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -30,7 +28,7 @@ import (
 // through the credit of their sessions, and sends warnings to their drivers.
 //
 // Invariants:
-//   - A job is in the table from add until Node.endJob. Only the driver's node records the job's start and end.
+//   - A job is in the table from add until Node.endJob. Only the driver's node records the job's end.
 //   - A session gets no new credit while its job's budget is used up, or for a worker, the reserve.
 //   - Every refund is followed by resumeCredit.
 type jobTable struct {
@@ -66,16 +64,6 @@ func (jt *jobTable) get(key id.Job) *job { return jt.byID[key] }
 
 // values yields the jobs in no particular order.
 func (jt *jobTable) values() iter.Seq[*job] { return maps.Values(jt.byID) }
-
-// driverGone is called when a job's driver has exited. The job's work on this node is stopped, except for what outlives the driver.
-func (jt *jobTable) driverGone(j *job, cause error) {
-	if j.driverLink == nil {
-		jt.recordEnd(j, cause)
-	}
-	j.detachDriver()
-	jt.lifecycle.DriverGone(&j.Job)
-	jt.loop.applyLifecycleEffects()
-}
 
 // unfinished returns the unfinished tasks of a job whose class satisfies of. It must look in every place that keeps a job's tasks: the
 // scheduler, the list of paused tasks, and the links to peers. It leaves out the calls of actors and the constructors that restart actors,
@@ -262,70 +250,15 @@ func (jt *jobTable) recordStart(j *job, h *mobulav1.Hello) {
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: functions}}, nil)
 }
 
-// ownerGone is called when the driver that owns the node has exited. The job stays in the table as it is until the node stops, so that the
-// job's final record can show what was left.
-func (jt *jobTable) ownerGone(j *job, cause error) {
-	end := jt.endOf(j, cause)
-	jt.ownerEnd = &mobulav1.JobRecord{Status: end.GetStatus(), Cause: end.GetCause(), EndedUnixNs: time.Now().UnixNano()}
-}
-
-// endOfOwner returns what ownerGone has noted about a job, or nil.
-func (jt *jobTable) endOfOwner(j *job) *mobulav1.JobRecord {
-	if !j.ownsNode {
-		return nil
+// recordRemoteStart records the start of a job whose driver is on another node, once. That node records the start too, but in the background.
+// So what this node records for the job could arrive first, and would be refused.
+func (jt *jobTable) recordRemoteStart(j *job) {
+	at := j.driverNode
+	if !at.known() || at.recorded || j.Driverless() {
+		return
 	}
-	return jt.ownerEnd
-}
-
-// recordEnd records how a job ended. The control plane then marks the job's actors dead.
-func (jt *jobTable) recordEnd(j *job, cause error) {
-	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: jt.endOf(j, cause)}}, nil)
-	if !jt.loop.closing() {
-		jt.lastEnd = jt.recorder.Queued()
-	}
-}
-
-// endFlushTimeout is how long a closing node waits for the control plane to record the ends of jobs.
-const endFlushTimeout = 2 * time.Second
-
-// flushEnds waits until the control plane knows how the jobs have ended whose drivers exited before the node began to close. It would
-// otherwise record them as failed together with the node. flushEnds is called without the lock.
-func (jt *jobTable) flushEnds() {
-	jt.loop.lock()
-	pending := jt.recorder.Committed() < jt.lastEnd && jt.recorder.Available()
-	jt.loop.unlock()
-	if pending {
-		ctx, cancel := context.WithTimeout(jt.ctx, endFlushTimeout)
-		defer cancel()
-		_ = jt.recorder.Flush(ctx) // The node closes in any case.
-	}
-}
-
-// endOf describes how a job ended. cause is nil if the driver has closed its session gracefully. The job must still have that session.
-func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
-	m := &mobulav1.FinishJob{JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_FAILED}
-	switch s := j.driver; {
-	case s != nil && s.stopped != nil:
-		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: s.stopped.Error()}
-	case s != nil && s.failure != "":
-		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_FAILED, Message: s.failure}
-	case cause != nil:
-		why := cause.Error()
-		if errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) {
-			why = "its process exited or was killed without closing its session"
-		}
-		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + why, Node: jt.nodeRef()}
-	default:
-		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver closed its session without an error"}
-		if s != nil && s.exitStatusUnknown {
-			m.Cause.ExitStatusUnknown, m.Cause.Message = true, "the driver's exit status is not known, so it may have failed"
-		}
-	}
-	return m
-}
-
-// presumedDead reports whether the node that would take over a remote job's objects considers this node lost, or soon will.
-func (jt *jobTable) presumedDead(j *job) bool {
-	s := j.newOwnerLink().session
-	return jt.loop.closing() || s == nil || jt.loop.session(s.id) != s
+	j.noteStartRecorded()
+	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{
+		JobId: j.id[:], Namespace: j.namespace, Program: j.program, Language: j.language, Pid: at.pid, Node: &mobulav1.NodeRef{NodeId: at.node[:], Epoch: at.epoch},
+	}}}, nil)
 }

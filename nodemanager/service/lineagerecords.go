@@ -124,16 +124,24 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 	case t != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		// A detached actor gets no record, because it may outlive the driver link. An actor with a checkpoint gets none, because the new
 		// owner would not have the checkpoint.
-		if a := t.actor(); a != nil && !t.forwardedHere() && a.State() != lifecycle.Dead && a.MayRestart() && !a.recordedAsDetached() && a.checkpoint.saved == nil {
-			r = lr.addTaskRecord(o.ID, t.tmpl, a.spec.raw, a.spec.refs, depth)
+		if a := t.actor(); a != nil && !t.forwardedHere() && a.State() != lifecycle.Dead && a.MayRestart() && !a.detached() && a.checkpoint.saved == nil {
+			r = lr.addTaskRecord(o.ID, t.tmpl, withLifetime(a.spec.raw, t), a.spec.refs, depth)
 			a.lineage.recordAttempted(r)
 		}
 	case v != nil && !v.Stored && v.Size <= valueMax && !lr.overflow.onDisk(v):
 		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: lr.overflow.encoded(o)}, nil, v.Refs, depth)
 	case t != nil && t.repeatable():
-		r = lr.addTaskRecord(o.ID, t.tmpl, t.raw, t.refs, depth)
+		r = lr.addTaskRecord(o.ID, t.tmpl, withLifetime(t.raw, t), t.refs, depth)
 	}
 	return r
+}
+
+// withLifetime adds to the spec of a task whether the task outlives the driver.
+func withLifetime(spec []byte, t *task) []byte {
+	if !t.OutlivesDriver {
+		return spec
+	}
+	return appendToSpec(spec, &mobulav1.Submit{OutlivesDriver: true})
 }
 
 // addTaskRecord creates the record of a task's result or an actor's handle, and the record of the template if there is none.

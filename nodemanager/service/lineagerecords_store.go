@@ -34,6 +34,7 @@ func (lr *lineageRecords) key(j *job) ownertransfer.Key {
 
 // queuePut queues the pieces of a record for the control plane. It adds them to the last queued command if that has room.
 func (lr *lineageRecords) queuePut(j *job, oid id.Object, encoded []byte) {
+	lr.jobs.recordRemoteStart(j)
 	for key, piece := range lr.key(j).Pieces(oid, encoded) {
 		c := lr.recorder.Last().GetPutLineage()
 		if c == nil || len(c.Records) == ownertransfer.BatchPieces || id.Job(c.Records[0].GetJobId()) != j.id {

@@ -51,11 +51,10 @@ type link struct {
 	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
-	forCalls           bool // this node opens the link for calls
+	forCalls           bool // this node opens the link for calls or queries
 	bringsCalls        bool // the peer has opened the link for calls
 	queries            sentQueries
-	asOwner            lifecycle.RemoteOwner // the peer as the owner of work that outlives the driver
-	roundTrip          scheduler.RoundTrip   // measured with the requests for capacity reports
+	roundTrip          scheduler.RoundTrip // measured with the requests for capacity reports
 
 	id          []byte            // chosen by the node that opened the link
 	labels      map[string]string // the peer's labels, once it has reserved bundles over this link

@@ -71,7 +71,8 @@ func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 	record := &mobulav1.ActorRecord{
 		ActorId: bytes.Clone(a.id[:]), JobId: bytes.Clone(a.job.id[:]), Status: a.status(), Class: a.tmpl.frame.GetClass(),
 		Name: a.name, Namespace: a.namespace, MaxRestarts: a.tmpl.options.GetMaxRestarts(), Restarts: a.Incarnation() - 1, Spared: a.UncountedRestarts(),
-		Incarnation: a.Incarnation(), Node: ls.actorNode(a), CreatedUnixNs: ls.wall(a.creation.submitted), Detached: a.recordedAsDetached(),
+		Incarnation: a.Incarnation(), Node: ls.actorNode(a), CreatedUnixNs: ls.wall(a.creation.submitted), Detached: a.detached(),
+		OutlivesDriver: a.OutlivesDriver() && !a.detached(),
 	}
 	if a.lastWorker != nil && (a.Executor() == nil || linkBehind(a.Executor()) == nil) { // Otherwise that worker ran an earlier incarnation.
 		record.WorkerId, record.Pid = bytes.Clone(a.lastWorker.id[:]), a.lastWorker.pid()

@@ -19,7 +19,7 @@ func (ls *lister) Jobs(ctx context.Context, visit func(stateapi.Job), pause func
 	return scan(ctx, ls.loop, ls.jobs.values(), rowPiece, func(j *job) {
 		row := ls.jobRow(j)
 		row.Workers = workers[j]
-		visit(stateapi.Job{Info: row, Remote: j.driverLink != nil, OwnedTasks: uint64(max(j.budget.tasks-j.budget.forwardedHere, 0))})
+		visit(stateapi.Job{Info: row, Remote: j.driverLink != nil, Ended: j.Driverless(), OwnedTasks: uint64(max(j.budget.tasks-j.budget.forwardedHere, 0))})
 	}, pause)
 }
 

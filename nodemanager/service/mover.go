@@ -137,7 +137,7 @@ func (mv *driverMover) isDetached(o *ownership.Object) bool {
 // hasDependants reports whether actors or placement groups would stop with a job's driver.
 func (mv *driverMover) hasDependants(j *job) bool {
 	for a := range mv.actors.values() {
-		if a.job == j && !a.Remote() && a.State() != lifecycle.Dead && a.StopsWithDriver() {
+		if a.job == j && !a.Remote() && a.State() != lifecycle.Dead && !a.OutlivesDriver() {
 			return true
 		}
 	}

@@ -28,6 +28,7 @@ type clusterRoutes struct {
 	announceRetry func(t *task)
 	peerQuery     func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
 	reroute       func(a *actor)
+	followJob     func(j *job)
 	locateActor   func(question []byte, r *mobulav1.Reply)
 	prepareCalls  func(j *job, aid id.Actor) // runs without the lock
 }
@@ -61,7 +62,7 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	}
 	channels := n.peers.openPool(n.sessions.serveChannel)
 	n.cluster.serveLinks, n.cluster.closeLinks = channels.Accept, channels.Close
-	n.cluster.announceRetry = n.retries.announce
+	n.cluster.announceRetry, n.cluster.followJob = n.retries.announce, n.follower.follow
 	n.cluster.peerQuery = func(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
 		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r) || n.specs.onQuery(s, q, r) || n.reconstruction.onQuery(s, q, r)
 	}

@@ -55,6 +55,7 @@ type Node struct {
 	streams        *streamRouter
 	kills          *killRecords
 	actors         *actorTable
+	follower       *jobFollower
 	peers          *peerLinks
 	reachability   *reachabilityProber
 	shipper        *codeShipper
@@ -86,7 +87,7 @@ type Node struct {
 	durableFiles   *durableFiles
 	durableCode    *durableCode
 	durable        *durableActors
-	relinker       *driverRelinker
+	driverRoutes   *driverRoutes
 	watcher        *nodeWatcher
 	cycles         *cycleFinder
 	dispatcher     *dispatcher

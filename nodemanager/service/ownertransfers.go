@@ -112,7 +112,9 @@ func (ow *ownerTransfers) begin(l *link, lost *session, cause *mobulav1.ErrorVal
 		actors, _ := actorRecords(ctx, ow.shared, wanted) // Without an answer, the handles of detached actors are lost like other objects.
 		ow.loop.locked(func() {
 			x.objects = slices.DeleteFunc(x.objects, func(o *ownership.Object) bool {
-				detached := actors[o.ID].GetDetached() && o.Live() && ownerLost(o)
+				record := actors[o.ID]
+				granted := !record.GetDetached() && string(record.GetHome().GetNodeId()) == string(ow.id[:])
+				detached := outlivesDriver(record) && !granted && o.Live() && ownerLost(o)
 				if detached {
 					ow.search(o, l.job, l, cause)
 					borrowState(o).Apply(ownertransfer.TransferEnded) // The object leaves this transfer, and awaits only the search.

@@ -15,6 +15,7 @@ import (
 // leaves them, and all that only they need, out of users' programs.
 type peeringMethods struct {
 	openRemoteJob   func(*sessionServer, *session, *mobulav1.Hello, *os.File) error
+	linkWelcomed    func(*sessionServer, *link, *mobulav1.Hello)
 	openLink        func(*peerLinks, *link) *link
 	pull            func(*remoteObjects, *ownership.Object, func()) bool
 	forgetLocation  func(*locationTracker, *trackedValue)
@@ -58,6 +59,7 @@ type peeringMethods struct {
 func allPeeringMethods() peeringMethods {
 	return peeringMethods{
 		openRemoteJob:   (*sessionServer).openRemoteJob,
+		linkWelcomed:    (*sessionServer).onLinkWelcomed,
 		openLink:        (*peerLinks).startDial,
 		pull:            (*remoteObjects).pullRemote,
 		forgetLocation:  (*locationTracker).forgetTracked,

@@ -22,9 +22,10 @@ import (
 // dial, openChannel, awaitPredecessors, ask, liveNode and linkTo run without the lock, and may block.
 type peerLinks struct {
 	*shared
-	loop    *eventLoop
-	storage *storeDriver
-	jobs    *jobTable
+	loop     *eventLoop
+	storage  *storeDriver
+	jobs     *jobTable
+	follower *jobFollower
 
 	spillback excessForwarder
 	sessions  sessionReader
@@ -69,7 +70,7 @@ func (pl *peerLinks) startDial(l *link) *link {
 	j.addLink(l)
 	hello := pl.describeJob(j)
 	hello.ForCalls = l.forCalls
-	l.describeDriverNode(hello, driverNode{pl.id, pl.cfg.NetworkAddress})
+	l.describeDriverNode(hello, driverNode{node: pl.id, address: pl.cfg.NetworkAddress, epoch: pl.cfg.Epoch})
 	hello.LinkId, hello.LacksExecutable = l.id, j.code.absent != nil
 	opened := pl.loop.goBackground(func() {
 		hello.ExecutableHash = j.code.digest()
@@ -178,6 +179,7 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 		return nil, err
 	}
 	pl.attach(s, l, l.job)
+	pl.follower.onLinkOpened(l)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
 	pl.spillback.forwardAllExcess(l.job)

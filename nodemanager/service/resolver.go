@@ -186,7 +186,7 @@ func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav
 		if malformed != nil || node == ar.id && ref.GetEpoch() != ar.cfg.Epoch {
 			continue
 		}
-		if node == ar.id || ar.cfg.Network == nil || asked && (!a.GetDetached() || string(node[:]) == string(a.GetHome().GetNodeId())) {
+		if node == ar.id || ar.cfg.Network == nil || asked && (!outlivesDriver(a) || string(node[:]) == string(a.GetHome().GetNodeId())) {
 			break
 		}
 		failed := ar.peering.askForActor(ar, ctx, s, node, q, r)

@@ -56,7 +56,7 @@ func (ar *actorResolver) reresolveOnce(ctx context.Context, s *session, aid id.A
 	q := &mobulav1.GetActor{Name: record.GetName(), Namespace: record.GetNamespace(), ActorId: aid[:]}
 	_, err = ar.findAtOwner(ctx, s, record, q, new(mobulav1.Reply))
 	needs := record.GetNode() // The actor is lost if this node is lost.
-	if !record.GetDetached() {
+	if !outlivesDriver(record) {
 		needs = record.GetHome()
 	}
 	return err == nil || durable || string(needs.GetNodeId()) != string(lost[:])

@@ -48,6 +48,7 @@ type sessionServer struct {
 	jobs      *jobTable
 	workers   *workerTable
 	output    *workerOutput
+	follower  *jobFollower
 	peers     *peerLinks
 
 	applyEffects func()
@@ -140,6 +141,9 @@ func (ss *sessionServer) hello(s *session) error {
 	ss.welcome(s)
 	if s.link != nil && !ss.jobs.acceptsJobs() { // The peer must not forward tasks over its new link, or calls if this node is about to leave.
 		ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, ss.drainer.notice())
+	}
+	if s.link != nil {
+		ss.peering.linkWelcomed(ss, s.link, h)
 	}
 	ss.loop.flushEvent()
 	return nil

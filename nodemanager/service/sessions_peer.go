@@ -37,7 +37,7 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	err := ss.peers.checkChannel(l)
 	switch {
 	case err != nil:
-	case j != nil && j.acceptsLink(l, h, from.node == ss.id):
+	case j != nil && j.acceptsLink(h, from.node == ss.id):
 		j.receiveProgram(executable)
 		ss.addLink(s, j, h)
 		return nil
@@ -54,7 +54,7 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	}
 	j.joinOver(jid, l, s)
 	j.joinForCalls(h)
-	if from.node != ss.id { // Otherwise the driver has exited, and this is the work of a detached actor.
+	if from.node != ss.id {
 		j.learnDriverNode(from)
 	}
 	ss.jobs.add(j)
@@ -62,21 +62,23 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	return nil
 }
 
+// onLinkWelcomed is called once the Welcome is on its way to a peer, so that other frames may follow.
+func (ss *sessionServer) onLinkWelcomed(l *link, h *mobulav1.Hello) {
+	ss.follower.onLinkOpened(l)
+	if driverNodeOf(h).node == ss.id { // If the job is remote here, its driver has exited.
+		ss.follower.onDriverExited(l.job)
+	}
+}
+
 // addLink attaches a peer's session to a job that is already on this node.
 func (ss *sessionServer) addLink(s *session, j *job, h *mobulav1.Hello) {
 	l, from := s.link, driverNodeOf(h)
-	if j.driverLink != nil && j.driver != nil && from.known() && from.node != ss.id {
+	if j.driverLink != nil && !j.driverNode.known() && from.known() && from.node != ss.id {
 		j.learnDriverNode(from)
 	}
 	j.addLink(l)
 	ss.peers.attach(s, l, j)
 	if !h.GetForCalls() && !h.GetLacksExecutable() {
 		j.expectWorkOver(l)
-	}
-	if j.driverLink != nil && j.driver == nil && l.toDriver { // Detached actors have kept the job here while the driver's node was cut off.
-		j.reachDriverOver(l, s)
-		j.learnDriverNode(from)
-		j.DriverReturned()
-		j.lineage.records.MarkUnwritten()
 	}
 }

@@ -117,7 +117,7 @@ func (cs *codeShipper) offer(j *job, q *mobulav1.OfferCode) (hash string, err er
 func (cs *codeShipper) source(j *job) (from driverNode) {
 	cs.loop.locked(func() {
 		if from = j.driverNode; !from.known() {
-			from = driverNode{j.driverLink.node, j.driverLink.address}
+			from = driverNode{node: j.driverLink.node, address: j.driverLink.address}
 		}
 	})
 	return from

@@ -377,7 +377,7 @@ func (sb *spillback) endJob(j *job) {
 	for _, l := range j.links {
 		sb.lifecycle.FailForwarded(&j.Job, l.tasks(), sb.loop.now())
 		sb.loop.applyLifecycleEffects()
-		if l.session != nil && l != j.driverLink {
+		if l.session != nil {
 			sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "the job has ended"})
 		}
 	}

@@ -117,9 +117,9 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
 	if s.worker != nil {
-		ts.lifecycle.SubmittedBy(&t.Task, &s.worker.Executor, ts.parentTask(t.parent))
-	} else if s.link != nil && m.GetOutlivesDriver() {
-		ts.lifecycle.ForwardedBy(&t.Task, &s.link.asOwner)
+		t.OutlivesDriver = s.worker.submitsForDetached(ts.parentTask(t.parent), m.GetParent())
+	} else if s.link != nil {
+		t.OutlivesDriver = m.GetOutlivesDriver()
 	}
 	if tmpl.options.GetStreaming() {
 		t.extend().Stream = &lifecycle.Stream{Sequence: m.GetSequence(), Reader: s.caller()}
@@ -241,6 +241,10 @@ func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
 	}
 	if t.tmpl.refused != nil {
 		ts.fail(t, t.tmpl.refused)
+		return
+	}
+	if j := t.tmpl.job; j.Driverless() && !t.OutlivesDriver && t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && !t.Spec.Class.Detached {
+		ts.fail(t, j.ExitError())
 		return
 	}
 	if e := ts.holdArgs(s, t, m); e != nil {
@@ -453,6 +457,7 @@ func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt u
 	t := &task{first: ownership.Object{ID: id.Task(m.GetTaskId()).Object(0)}, tmpl: tmpl, from: s, raw: spec, submitted: ts.loop.now()}
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
+	t.OutlivesDriver = m.GetOutlivesDriver() || tmpl.job.Driverless()
 	if t.SetAttempt(attempt); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() > 0 {
 		t.SetRetries(t.MaxRetries() - 1) // The lost owner has used the first attempt.
 	}

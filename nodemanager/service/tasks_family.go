@@ -3,8 +3,10 @@ package service
 import (
 	"iter"
 	"maps"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
 // family has the unfinished tasks that one run of a task has submitted. It outlasts that run.
@@ -50,4 +52,24 @@ func (ts *taskTable) adopt(t *task, s *session, handle uint64) {
 	if t.parent = ts.parentOf(s, handle); t.parent != 0 {
 		ts.linkToParent(t, s.worker)
 	}
+}
+
+// submitsForDetached reports whether the work that a worker submits outlives the driver. parent is the running task that the work has named
+// by the handle, or nil.
+func (w *worker) submitsForDetached(parent *lifecycle.Task, handle uint64) bool {
+	if parent == nil && w.job.Driverless() { // The work that the driver's exit has stopped may still be running.
+		if stopped := w.abandoned[handle]; stopped != nil {
+			parent = &stopped.Task
+		} else if w.killed != "" {
+			return false
+		}
+	}
+	return w.OutlivesDriver(&w.job.Job, parent)
+}
+
+// runsForDetached reports whether a worker has an actor or a task that outlives the driver.
+func (ts *taskTable) runsForDetached(w *worker) bool {
+	return w.submitsForDetached(nil, 0) || slices.ContainsFunc(ts.running.slots(), func(s handleSlot) bool {
+		return s.task != nil && s.task.worker() == w && !s.task.StopsWithDriver()
+	})
 }

@@ -16,7 +16,8 @@ import (
 // The functions in this file clean up after a job, a session, a link, an object or a worker. Each one calls several components,
 // and the order of the calls matters.
 
-// stopUndetached is called when the driver of a job with detached actors has exited. It stops all work that does not outlive the driver.
+// stopUndetached is called when the driver of a job has exited, and detached actors may keep the job open.
+// It stops all work that does not outlive the driver.
 func (n *Node) stopUndetached(j *job) {
 	unfinished := j.unfinished(func(*scheduler.Class) bool { return true })
 	slices.SortFunc(unfinished, byID)
@@ -47,6 +48,7 @@ func (n *Node) endJob(j *job) {
 	}
 	n.workers.forgetJob(j)
 	n.jobs.remove(j)
+	n.follower.onJobEnded(j)
 	n.activity.onJobEnded(j)
 	n.history.onJobEnded(j)
 }
@@ -85,7 +87,9 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.streams.readerGone(s)
 		case w == nil:
 			n.streams.readerGone(s) // Peers must be told before the end of the job closes its links.
-			n.jobs.driverGone(s.job, err)
+			if n.jobs.driverGone(s.job, err); s.job.Open() {
+				n.cluster.followJob(s.job)
+			}
 		default:
 			w.onSessionClosed(err)
 			if !s.goodbye && !s.conn.ReadToEnd() {
@@ -120,6 +124,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		a.noteHostLost(l)
 	}
 	n.fencer.nodeLost(l)
+	n.fencer.expectTakeover(l)
 	if mayHaveRecords {
 		n.ownerTransfers.begin(l, s, cause)
 	} else {
@@ -137,9 +142,8 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	n.groups.nodeLost(l)
 	n.detachedGroups.linkEnded(l)
 	n.loop.goBackground(func() { _ = l.bytes.Close() }) // Close fails the running pulls and waits for them.
-	l.asOwner.Lose()
 	if j.driverLink == l {
-		n.relinker.onLinkClosed(j, cause, err)
+		n.driverRoutes.onLinkClosed(j, cause)
 	}
 }
 

@@ -34,13 +34,16 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 			list.add(-j.GetStartedUnixNs(), j.GetJobId(), row)
 		}
 	}
-	local := make(map[id.Job]bool)
+	local, ended := make(map[id.Job]bool), make(map[id.Job]*mobulav1.JobInfo)
 	err = n.Source.Jobs(ctx, func(j Job) {
 		if j.Remote && r.GetScope() == scopeCluster {
 			return // the control plane's record is more complete
 		}
 		if r.GetScope() == scopeShare {
 			j.Info.Tasks = j.OwnedTasks
+		} else if j.Ended { // Only the control plane's record says how the job has ended.
+			ended[id.Job(j.Info.GetRecord().GetJobId())] = j.Info
+			return
 		}
 		local[id.Job(j.Info.GetRecord().GetJobId())] = true
 		add(j.Info)
@@ -49,7 +52,9 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: r.GetJobId()}, nil, func(records []*mobulav1.Record) {
 			for _, record := range records {
 				if jid, err := id.FromBytes[id.Job](record.GetJob().GetJobId()); err == nil && !local[jid] {
-					add(&mobulav1.JobInfo{Record: record.GetJob()})
+					row := cmp.Or(ended[jid], new(mobulav1.JobInfo))
+					row.Record = record.GetJob()
+					add(row)
 				}
 			}
 		})

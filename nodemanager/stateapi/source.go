@@ -112,6 +112,8 @@ type Job struct {
 	Info *mobulav1.JobInfo
 	// Remote is true if the job's driver is on another node.
 	Remote bool
+	// Ended is true if the job's driver has exited. The row's status does not show that.
+	Ended bool
 	// OwnedTasks is the number of unfinished tasks, without those that peers have forwarded to this node.
 	OwnedTasks uint64
 }

@@ -1,15 +1,11 @@
 package simulator
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"time"
 
-	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/keyspace"
-	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
@@ -24,13 +20,6 @@ type Cause struct {
 
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
-	{
-		"each node decides alone what outlives a driver", "4",
-		[]Symptom{stopsWithDriver, survivesDriver, wrongRecord, twoWithOneName, lookupFails, callFails, valueIsLost},
-		outlastsItsDriver,
-	},
-	{"the exit of a driver cancels calls of a detached actor", "4", []Symptom{callFails}, isCancelledWithADriver},
-	{"a peer can create an actor before its job is recorded", "4", []Symptom{callFails}, precedesItsJobRecord},
 	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, hang}, lostAGroupOwner},
 	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, lostAMiddleNode},
 	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
@@ -38,10 +27,6 @@ var Causes = []*Cause{
 		"an actor depends on the link to its owner", "7",
 		[]Symptom{heldActorStops, callFails, lookupFails, wrongRecord, twoIncarnations, twoWithOneName, tooManyRestarts, survivesKill, hang, leftInRecords},
 		lostItsOwner,
-	},
-	{
-		"a job ends on a node when its link closes", "4", []Symptom{heldActorStops, wrongRecord, callFails, valueIsLost, lookupFails},
-		lostItsJobLink,
 	},
 	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
@@ -96,52 +81,11 @@ func (n *node) wasDown(at time.Duration) bool {
 	return slices.ContainsFunc([]time.Duration{n.lost, n.declaredDead, n.exited}, func(t time.Duration) bool { return t != 0 && t <= at })
 }
 
-// belongsTo reports whether a session was opened for a job.
-func (l *link) belongsTo(j *job) bool {
-	for frame := range network.Frames(l.sent[0]) {
-		return bytes.Equal(decode[mobulav1.Hello](frame[wire.HeaderSize:]).GetJobId(), j.id)
-	}
-	return false
-}
-
-// outlastsItsDriver reports whether work that is not detached itself was in a job with a detached actor, after the driver had exited.
-func outlastsItsDriver(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool {
-		j := x.job
-		return !x.op.Detached && x.op.Kind != scenario.Call && j.exited != 0 && j.exited <= v.at && slices.ContainsFunc(h.works, func(other *work) bool {
-			return other.job == j && other.op.Kind == scenario.Actor && other.op.Detached
-		})
-	})
-}
-
-func isCancelledWithADriver(h *history, v *violation) bool {
-	return v.err.GetKind() == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && slices.ContainsFunc(h.jobs, func(j *job) bool { return j.exited != 0 && j.exited <= v.at })
-}
-
-// precedesItsJobRecord reports whether an actor has never run, and its driver's node had trouble with the control plane when it was created.
-func precedesItsJobRecord(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool {
-		driver := x.job.driver.node
-		return len(x.runs) == 0 && x.owner() != driver && h.disturbed(driver, x.at-2*commitTime, x.at)
-	}, scenario.Actor)
-}
-
 // passesThroughAGroupOwner reports whether work in a group was sent to the group's owner, and has not run there.
 func passesThroughAGroupOwner(h *history, v *violation) bool {
 	return anyNeed(h, v, func(x *work) bool {
 		return x.group != nil && slices.ContainsFunc(h.hops(x), func(hop hop) bool {
 			return hop.to == x.group.owner() && !slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
-		})
-	})
-}
-
-// lostItsJobLink reports whether a fault has closed a link of some work's job, on a node that has created or run the work. A detached actor
-// that was restarted after the loss of its owner has a job that no driver has started.
-func lostItsJobLink(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool {
-		return slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool {
-			ofJob := l.belongsTo(x.job) || x.outlivesDriver && !slices.ContainsFunc(h.jobs, l.belongsTo)
-			return ofJob && slices.Contains(h.handlers(x), l.nodes[1]) && !l.nodes[1].wasDown(v.at) && (l.broken || l.nodes[0].wasDown(v.at))
 		})
 	})
 }

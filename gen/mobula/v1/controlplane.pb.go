@@ -1407,10 +1407,12 @@ type JobRecord struct {
 	StartedUnixNs int64 `protobuf:"varint,8,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
 	// When it ended; 0 while it runs.
 	EndedUnixNs int64 `protobuf:"varint,9,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
-	// The revision at which it ended; 0 while it runs.
+	// The revision at which it ended, or at which `open` has last changed; 0 while it runs.
 	EndedRevision uint64 `protobuf:"varint,10,opt,name=ended_revision,json=endedRevision,proto3" json:"ended_revision,omitempty"`
 	// Why it ended.
-	Cause         *Cause `protobuf:"bytes,11,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause *Cause `protobuf:"bytes,11,opt,name=cause,proto3" json:"cause,omitempty"`
+	// Whether the job has ended and still has a live detached actor. The descendants of its detached actors run for that long.
+	Open          bool `protobuf:"varint,12,opt,name=open,proto3" json:"open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1522,6 +1524,13 @@ func (x *JobRecord) GetCause() *Cause {
 	return nil
 }
 
+func (x *JobRecord) GetOpen() bool {
+	if x != nil {
+		return x.Open
+	}
+	return false
+}
+
 // ActorRecord is one actor.
 type ActorRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1565,9 +1574,11 @@ type ActorRecord struct {
 	// clusters.
 	Home *NodeRef `protobuf:"bytes,19,opt,name=home,proto3" json:"home,omitempty"`
 	// Uncounted restarts: the number of restarts that draining a node caused. They do not count against max_restarts.
-	Spared        uint32 `protobuf:"varint,20,opt,name=spared,proto3" json:"spared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Spared uint32 `protobuf:"varint,20,opt,name=spared,proto3" json:"spared,omitempty"`
+	// Whether it descends from a detached actor without being detached itself. It then runs until its job is no longer open.
+	OutlivesDriver bool `protobuf:"varint,21,opt,name=outlives_driver,json=outlivesDriver,proto3" json:"outlives_driver,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ActorRecord) Reset() {
@@ -1738,6 +1749,13 @@ func (x *ActorRecord) GetSpared() uint32 {
 		return x.Spared
 	}
 	return 0
+}
+
+func (x *ActorRecord) GetOutlivesDriver() bool {
+	if x != nil {
+		return x.OutlivesDriver
+	}
+	return false
 }
 
 // NameRecord is an actor's name. It is deleted when its actor dies, with one exception. If the actor died with its node, the name keeps pointing to
@@ -3168,7 +3186,7 @@ type CreateActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// The job, 16 bytes; it must be running.
+	// The job, 16 bytes. It must be running, unless the actor is detached, or outlives the driver and the job is open.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The actor's class.
 	Class string `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
@@ -3185,9 +3203,11 @@ type CreateActor struct {
 	// The spec from which it is restarted.
 	Spec []byte `protobuf:"bytes,9,opt,name=spec,proto3" json:"spec,omitempty"`
 	// Whether to accept a live actor with that name. The result is then OK and names that actor, and nothing is created.
-	GetIfExists   bool `protobuf:"varint,10,opt,name=get_if_exists,json=getIfExists,proto3" json:"get_if_exists,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	GetIfExists bool `protobuf:"varint,10,opt,name=get_if_exists,json=getIfExists,proto3" json:"get_if_exists,omitempty"`
+	// As in ActorRecord.
+	OutlivesDriver bool `protobuf:"varint,11,opt,name=outlives_driver,json=outlivesDriver,proto3" json:"outlives_driver,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateActor) Reset() {
@@ -3286,6 +3306,13 @@ func (x *CreateActor) GetSpec() []byte {
 func (x *CreateActor) GetGetIfExists() bool {
 	if x != nil {
 		return x.GetIfExists
+	}
+	return false
+}
+
+func (x *CreateActor) GetOutlivesDriver() bool {
+	if x != nil {
+		return x.OutlivesDriver
 	}
 	return false
 }
@@ -7549,7 +7576,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	" \x01(\x03R\vendedUnixNs\x12%\n" +
 	"\x0eended_revision\x18\v \x01(\x04R\rendedRevision\x12&\n" +
 	"\x05cause\x18\f \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12!\n" +
-	"\fdrain_reason\x18\r \x01(\tR\vdrainReason\"\x8e\x03\n" +
+	"\fdrain_reason\x18\r \x01(\tR\vdrainReason\"\xa2\x03\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12,\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x14.mobula.v1.JobStatusR\x06status\x12\x1c\n" +
@@ -7562,7 +7589,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\rended_unix_ns\x18\t \x01(\x03R\vendedUnixNs\x12%\n" +
 	"\x0eended_revision\x18\n" +
 	" \x01(\x04R\rendedRevision\x12&\n" +
-	"\x05cause\x18\v \x01(\v2\x10.mobula.v1.CauseR\x05cause\"\xfa\x04\n" +
+	"\x05cause\x18\v \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12\x12\n" +
+	"\x04open\x18\f \x01(\bR\x04open\"\xa3\x05\n" +
 	"\vActorRecord\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12.\n" +
@@ -7584,7 +7612,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x0eended_revision\x18\x11 \x01(\x04R\rendedRevision\x12&\n" +
 	"\x05cause\x18\x12 \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12&\n" +
 	"\x04home\x18\x13 \x01(\v2\x12.mobula.v1.NodeRefR\x04home\x12\x16\n" +
-	"\x06spared\x18\x14 \x01(\rR\x06spared\"\x87\x01\n" +
+	"\x06spared\x18\x14 \x01(\rR\x06spared\x12'\n" +
+	"\x0foutlives_driver\x18\x15 \x01(\bR\x0eoutlivesDriver\"\x87\x01\n" +
 	"\n" +
 	"NameRecord\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
@@ -7688,7 +7717,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tFinishJob\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12,\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x14.mobula.v1.JobStatusR\x06status\x12&\n" +
-	"\x05cause\x18\x03 \x01(\v2\x10.mobula.v1.CauseR\x05cause\"\xa6\x02\n" +
+	"\x05cause\x18\x03 \x01(\v2\x10.mobula.v1.CauseR\x05cause\"\xcf\x02\n" +
 	"\vCreateActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x14\n" +
@@ -7700,7 +7729,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x04node\x18\b \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12\x12\n" +
 	"\x04spec\x18\t \x01(\fR\x04spec\x12\"\n" +
 	"\rget_if_exists\x18\n" +
-	" \x01(\bR\vgetIfExists\"\xa4\x01\n" +
+	" \x01(\bR\vgetIfExists\x12'\n" +
+	"\x0foutlives_driver\x18\v \x01(\bR\x0eoutlivesDriver\"\xa4\x01\n" +
 	"\x0eMarkActorAlive\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12&\n" +

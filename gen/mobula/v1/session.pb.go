@@ -965,8 +965,8 @@ type Hello struct {
 	// SHA-256 of the job's executable, when the role is node. If the receiver already has that executable from another
 	// job, it does not fetch it. If the hash is empty, the receiver always fetches the executable.
 	ExecutableHash []byte `protobuf:"bytes,24,opt,name=executable_hash,json=executableHash,proto3" json:"executable_hash,omitempty"`
-	// The node of the job's driver, 16 bytes, when the role is node. It is empty if the sender does not know it, or if the job only remains for its
-	// detached actors. Then the job stays at the receiver only as long as the link that brought it there.
+	// The node of the job's driver, 16 bytes, when the role is node. It is empty if the sender does not know it. Unless the sender then reports the
+	// driver's exit, the job stays at the receiver only as long as the link that brought it there.
 	DriverNodeId []byte `protobuf:"bytes,25,opt,name=driver_node_id,json=driverNodeId,proto3" json:"driver_node_id,omitempty"`
 	// Address of that node.
 	DriverNodeAddress string `protobuf:"bytes,26,opt,name=driver_node_address,json=driverNodeAddress,proto3" json:"driver_node_address,omitempty"`
@@ -1007,15 +1007,19 @@ type Hello struct {
 	Previous []byte `protobuf:"bytes,62,opt,name=previous,proto3" json:"previous,omitempty"`
 	// Whether the client cannot receive descriptors. A portable node then sends none, because macOS would leave them open in the client.
 	NoDescriptors bool `protobuf:"varint,50,opt,name=no_descriptors,json=noDescriptors,proto3" json:"no_descriptors,omitempty"`
-	// Between nodes: the link is opened for calls of an actor, so a node that takes no new work accepts it too. The receiver copies the job's
-	// program only when other work arrives.
+	// Between nodes: the link is opened for calls of an actor or for queries, so a node that takes no new work accepts it too. The receiver copies
+	// the job's program only when other work arrives.
 	ForCalls bool `protobuf:"varint,72,opt,name=for_calls,json=forCalls,proto3" json:"for_calls,omitempty"`
 	// Between nodes, on channel 0: a number that rises with each connection that the sender dials or accepts.
 	Connection uint64 `protobuf:"varint,77,opt,name=connection,proto3" json:"connection,omitempty"`
 	// Between nodes: the sender has not copied the job's program yet, so the receiver cannot copy it from there.
 	LacksExecutable bool `protobuf:"varint,78,opt,name=lacks_executable,json=lacksExecutable,proto3" json:"lacks_executable,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Between nodes: the epoch of the driver's node. With it, the receiver can record the job if the driver's node has not done so yet.
+	DriverNodeEpoch uint64 `protobuf:"varint,79,opt,name=driver_node_epoch,json=driverNodeEpoch,proto3" json:"driver_node_epoch,omitempty"`
+	// Between nodes: the driver's process id, for that record.
+	DriverPid     int32 `protobuf:"varint,80,opt,name=driver_pid,json=driverPid,proto3" json:"driver_pid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -1350,6 +1354,20 @@ func (x *Hello) GetLacksExecutable() bool {
 		return x.LacksExecutable
 	}
 	return false
+}
+
+func (x *Hello) GetDriverNodeEpoch() uint64 {
+	if x != nil {
+		return x.DriverNodeEpoch
+	}
+	return 0
+}
+
+func (x *Hello) GetDriverPid() int32 {
+	if x != nil {
+		return x.DriverPid
+	}
+	return 0
 }
 
 // Limits apply to both sides of a session. docs/reference/limits.md lists the defaults.
@@ -3057,7 +3075,9 @@ type Notice struct {
 	Drain Notice_Drain `protobuf:"varint,60,opt,name=drain,proto3,enum=mobula.v1.Notice_Drain" json:"drain,omitempty"`
 	// The id of a creation that get_if_exists has answered with an existing actor, followed by that actor's id, 32 bytes. If it is set, the
 	// notice is a warning without lines.
-	Alias         []byte `protobuf:"bytes,61,opt,name=alias,proto3" json:"alias,omitempty"`
+	Alias []byte `protobuf:"bytes,61,opt,name=alias,proto3" json:"alias,omitempty"`
+	// Between nodes: the job's driver has exited. If it is set, the notice has no lines.
+	DriverExited  bool `protobuf:"varint,62,opt,name=driver_exited,json=driverExited,proto3" json:"driver_exited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3132,6 +3152,13 @@ func (x *Notice) GetAlias() []byte {
 		return x.Alias
 	}
 	return nil
+}
+
+func (x *Notice) GetDriverExited() bool {
+	if x != nil {
+		return x.DriverExited
+	}
+	return false
 }
 
 // Query is a request to the node, which answers with one Reply.
@@ -6364,7 +6391,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x94\f\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xdf\f\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -6418,7 +6445,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"connection\x18M \x01(\x04R\n" +
 	"connection\x12)\n" +
-	"\x10lacks_executable\x18N \x01(\bR\x0flacksExecutable\x1a<\n" +
+	"\x10lacks_executable\x18N \x01(\bR\x0flacksExecutable\x12*\n" +
+	"\x11driver_node_epoch\x18O \x01(\x04R\x0fdriverNodeEpoch\x12\x1d\n" +
+	"\n" +
+	"driver_pid\x18P \x01(\x05R\tdriverPid\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -6590,14 +6620,15 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x04R\x04size\x12 \n" +
 	"\voverflowing\x18\x06 \x01(\bR\voverflowing\x121\n" +
-	"\breturned\x18\x10 \x01(\x0e2\x15.mobula.v1.CallReturnR\breturned\"\xdc\x02\n" +
+	"\breturned\x18\x10 \x01(\x0e2\x15.mobula.v1.CallReturnR\breturned\"\x81\x03\n" +
 	"\x06Notice\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.mobula.v1.Notice.KindR\x04kind\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x16\n" +
 	"\x06source\x18\x03 \x01(\tR\x06source\x12\x14\n" +
 	"\x05lines\x18\x04 \x03(\tR\x05lines\x12-\n" +
 	"\x05drain\x18< \x01(\x0e2\x17.mobula.v1.Notice.DrainR\x05drain\x12\x14\n" +
-	"\x05alias\x18= \x01(\fR\x05alias\"P\n" +
+	"\x05alias\x18= \x01(\fR\x05alias\x12#\n" +
+	"\rdriver_exited\x18> \x01(\bR\fdriverExited\"P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +

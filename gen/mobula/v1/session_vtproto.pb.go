@@ -114,6 +114,20 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xd0
 	}
+	if m.DriverPid != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DriverPid))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0x80
+	}
+	if m.DriverNodeEpoch != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DriverNodeEpoch))
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xf8
+	}
 	if m.LacksExecutable {
 		i--
 		if m.LacksExecutable {
@@ -1946,6 +1960,18 @@ func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.DriverExited {
+		i--
+		if m.DriverExited {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xf0
 	}
 	if len(m.Alias) > 0 {
 		i -= len(m.Alias)
@@ -5159,6 +5185,12 @@ func (m *Hello) SizeVT() (n int) {
 	if m.LacksExecutable {
 		n += 3
 	}
+	if m.DriverNodeEpoch != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.DriverNodeEpoch))
+	}
+	if m.DriverPid != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.DriverPid))
+	}
 	if m.CleansUp {
 		n += 3
 	}
@@ -5755,6 +5787,9 @@ func (m *Notice) SizeVT() (n int) {
 	l = len(m.Alias)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.DriverExited {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8330,6 +8365,44 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.LacksExecutable = bool(v != 0)
+		case 79:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DriverNodeEpoch", wireType)
+			}
+			m.DriverNodeEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DriverNodeEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 80:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DriverPid", wireType)
+			}
+			m.DriverPid = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DriverPid |= int32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 90:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field CleansUp", wireType)
@@ -12212,6 +12285,26 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				m.Alias = []byte{}
 			}
 			iNdEx = postIndex
+		case 62:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DriverExited", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.DriverExited = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -21186,6 +21279,44 @@ func (m *Hello) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.LacksExecutable = bool(v != 0)
+		case 79:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DriverNodeEpoch", wireType)
+			}
+			m.DriverNodeEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DriverNodeEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 80:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DriverPid", wireType)
+			}
+			m.DriverPid = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DriverPid |= int32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 90:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field CleansUp", wireType)
@@ -25065,6 +25196,26 @@ func (m *Notice) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.Alias = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
+		case 62:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DriverExited", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.DriverExited = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -257,7 +257,7 @@ class NodeRecord(_message.Message):
     def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., status: _Optional[_Union[NodeStatus, str]] = ..., address: _Optional[str] = ..., hostname: _Optional[str] = ..., build: _Optional[str] = ..., pid: _Optional[int] = ..., resources: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., labels: _Optional[_Iterable[_Union[NodeLabel, _Mapping]]] = ..., registered_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., drain_reason: _Optional[str] = ...) -> None: ...
 
 class JobRecord(_message.Message):
-    __slots__ = ("job_id", "status", "namespace", "program", "language", "pid", "node", "started_unix_ns", "ended_unix_ns", "ended_revision", "cause")
+    __slots__ = ("job_id", "status", "namespace", "program", "language", "pid", "node", "started_unix_ns", "ended_unix_ns", "ended_revision", "cause", "open")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
@@ -269,6 +269,7 @@ class JobRecord(_message.Message):
     ENDED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     ENDED_REVISION_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
+    OPEN_FIELD_NUMBER: _ClassVar[int]
     job_id: bytes
     status: JobStatus
     namespace: str
@@ -280,10 +281,11 @@ class JobRecord(_message.Message):
     ended_unix_ns: int
     ended_revision: int
     cause: Cause
-    def __init__(self, job_id: _Optional[bytes] = ..., status: _Optional[_Union[JobStatus, str]] = ..., namespace: _Optional[str] = ..., program: _Optional[str] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., pid: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., started_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ...) -> None: ...
+    open: bool
+    def __init__(self, job_id: _Optional[bytes] = ..., status: _Optional[_Union[JobStatus, str]] = ..., namespace: _Optional[str] = ..., program: _Optional[str] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., pid: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., started_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., open: bool = ...) -> None: ...
 
 class ActorRecord(_message.Message):
-    __slots__ = ("actor_id", "job_id", "status", "name", "namespace", "detached", "max_restarts", "restarts", "incarnation", "node", "worker_id", "pid", "spec", "created_unix_ns", "ended_unix_ns", "ended_revision", "cause", "home", "spared")
+    __slots__ = ("actor_id", "job_id", "status", "name", "namespace", "detached", "max_restarts", "restarts", "incarnation", "node", "worker_id", "pid", "spec", "created_unix_ns", "ended_unix_ns", "ended_revision", "cause", "home", "spared", "outlives_driver")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -304,6 +306,7 @@ class ActorRecord(_message.Message):
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     HOME_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
+    OUTLIVES_DRIVER_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     job_id: bytes
     status: ActorStatus
@@ -323,7 +326,8 @@ class ActorRecord(_message.Message):
     cause: Cause
     home: NodeRef
     spared: int
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., **kwargs) -> None: ...
+    outlives_driver: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., **kwargs) -> None: ...
 
 class NameRecord(_message.Message):
     __slots__ = ("namespace", "name", "actor_id", "actor")
@@ -540,7 +544,7 @@ class FinishJob(_message.Message):
     def __init__(self, job_id: _Optional[bytes] = ..., status: _Optional[_Union[JobStatus, str]] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ...) -> None: ...
 
 class CreateActor(_message.Message):
-    __slots__ = ("actor_id", "job_id", "name", "namespace", "detached", "max_restarts", "node", "spec", "get_if_exists")
+    __slots__ = ("actor_id", "job_id", "name", "namespace", "detached", "max_restarts", "node", "spec", "get_if_exists", "outlives_driver")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     CLASS_FIELD_NUMBER: _ClassVar[int]
@@ -551,6 +555,7 @@ class CreateActor(_message.Message):
     NODE_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     GET_IF_EXISTS_FIELD_NUMBER: _ClassVar[int]
+    OUTLIVES_DRIVER_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     job_id: bytes
     name: str
@@ -560,7 +565,8 @@ class CreateActor(_message.Message):
     node: NodeRef
     spec: bytes
     get_if_exists: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., spec: _Optional[bytes] = ..., get_if_exists: bool = ..., **kwargs) -> None: ...
+    outlives_driver: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., spec: _Optional[bytes] = ..., get_if_exists: bool = ..., outlives_driver: bool = ..., **kwargs) -> None: ...
 
 class MarkActorAlive(_message.Message):
     __slots__ = ("actor_id", "incarnation", "node", "worker_id", "pid")

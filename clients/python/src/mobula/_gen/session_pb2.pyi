@@ -153,7 +153,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "epoch", "closed_link_ids", "uses_permits", "reports_starts", "cleans_up", "time_options", "priority", "reconnects", "may_move", "previous", "no_descriptors", "for_calls", "connection", "lacks_executable")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "epoch", "closed_link_ids", "uses_permits", "reports_starts", "cleans_up", "time_options", "priority", "reconnects", "may_move", "previous", "no_descriptors", "for_calls", "connection", "lacks_executable", "driver_node_epoch", "driver_pid")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -204,6 +204,8 @@ class Hello(_message.Message):
     FOR_CALLS_FIELD_NUMBER: _ClassVar[int]
     CONNECTION_FIELD_NUMBER: _ClassVar[int]
     LACKS_EXECUTABLE_FIELD_NUMBER: _ClassVar[int]
+    DRIVER_NODE_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    DRIVER_PID_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
     role: Role
@@ -247,7 +249,9 @@ class Hello(_message.Message):
     for_calls: bool
     connection: int
     lacks_executable: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., cleans_up: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ..., for_calls: bool = ..., connection: _Optional[int] = ..., lacks_executable: bool = ...) -> None: ...
+    driver_node_epoch: int
+    driver_pid: int
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., cleans_up: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ..., for_calls: bool = ..., connection: _Optional[int] = ..., lacks_executable: bool = ..., driver_node_epoch: _Optional[int] = ..., driver_pid: _Optional[int] = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -568,7 +572,7 @@ class Result(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: bool = ..., returned: _Optional[_Union[CallReturn, str]] = ...) -> None: ...
 
 class Notice(_message.Message):
-    __slots__ = ("kind", "pid", "source", "lines", "drain", "alias")
+    __slots__ = ("kind", "pid", "source", "lines", "drain", "alias", "driver_exited")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         KIND_UNSPECIFIED: _ClassVar[Notice.Kind]
@@ -595,13 +599,15 @@ class Notice(_message.Message):
     LINES_FIELD_NUMBER: _ClassVar[int]
     DRAIN_FIELD_NUMBER: _ClassVar[int]
     ALIAS_FIELD_NUMBER: _ClassVar[int]
+    DRIVER_EXITED_FIELD_NUMBER: _ClassVar[int]
     kind: Notice.Kind
     pid: int
     source: str
     lines: _containers.RepeatedScalarFieldContainer[str]
     drain: Notice.Drain
     alias: bytes
-    def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ...) -> None: ...
+    driver_exited: bool
+    def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ..., driver_exited: bool = ...) -> None: ...
 
 class Query(_message.Message):
     __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "locate_actor", "adopt", "leave", "copy_block", "block_data")

@@ -597,7 +597,7 @@ export declare type JobRecord = Message<"mobula.v1.JobRecord"> & {
   endedUnixNs: bigint;
 
   /**
-   * The revision at which it ended; 0 while it runs.
+   * The revision at which it ended, or at which `open` has last changed; 0 while it runs.
    *
    * @generated from field: uint64 ended_revision = 10;
    */
@@ -609,6 +609,13 @@ export declare type JobRecord = Message<"mobula.v1.JobRecord"> & {
    * @generated from field: mobula.v1.Cause cause = 11;
    */
   cause?: Cause | undefined;
+
+  /**
+   * Whether the job has ended and still has a live detached actor. The descendants of its detached actors run for that long.
+   *
+   * @generated from field: bool open = 12;
+   */
+  open: boolean;
 };
 
 /**
@@ -681,7 +688,7 @@ export declare type JobRecordJson = {
   endedUnixNs?: string;
 
   /**
-   * The revision at which it ended; 0 while it runs.
+   * The revision at which it ended, or at which `open` has last changed; 0 while it runs.
    *
    * @generated from field: uint64 ended_revision = 10;
    */
@@ -693,6 +700,13 @@ export declare type JobRecordJson = {
    * @generated from field: mobula.v1.Cause cause = 11;
    */
   cause?: CauseJson;
+
+  /**
+   * Whether the job has ended and still has a live detached actor. The descendants of its detached actors run for that long.
+   *
+   * @generated from field: bool open = 12;
+   */
+  open?: boolean;
 };
 
 /**
@@ -847,6 +861,13 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
    * @generated from field: uint32 spared = 20;
    */
   spared: number;
+
+  /**
+   * Whether it descends from a detached actor without being detached itself. It then runs until its job is no longer open.
+   *
+   * @generated from field: bool outlives_driver = 21;
+   */
+  outlivesDriver: boolean;
 };
 
 /**
@@ -995,6 +1016,13 @@ export declare type ActorRecordJson = {
    * @generated from field: uint32 spared = 20;
    */
   spared?: number;
+
+  /**
+   * Whether it descends from a detached actor without being detached itself. It then runs until its job is no longer open.
+   *
+   * @generated from field: bool outlives_driver = 21;
+   */
+  outlivesDriver?: boolean;
 };
 
 /**

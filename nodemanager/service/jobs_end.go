@@ -1,0 +1,113 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"io"
+	"syscall"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// driverGone is called when the driver of a job has exited on this node.
+func (jt *jobTable) driverGone(j *job, cause error) {
+	jt.recordEnd(j, cause)
+	if jt.loop.closing() {
+		jt.lifecycle.JobRecorded(&j.Job, false) // The node does not wait for the record.
+	}
+	jt.stopDriversWork(j)
+}
+
+// stopDriversWork stops a job's work on this node, except for what outlives the driver. It first tells the peers, which tell theirs. So the
+// work also stops on all nodes while the control plane has no majority.
+func (jt *jobTable) stopDriversWork(j *job) {
+	if j.Driverless() || j.Ended() {
+		return
+	}
+	for _, l := range j.links {
+		jt.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE, driverExitNotice())
+	}
+	j.detachDriver()
+	jt.lifecycle.DriverGone(&j.Job)
+	jt.loop.applyLifecycleEffects()
+}
+
+func driverExitNotice() *mobulav1.Notice { return &mobulav1.Notice{DriverExited: true} }
+
+// leave ends a remote job on this node alone, or else when its detached actors on this node have died.
+func (jt *jobTable) leave(j *job) {
+	j.detachDriver()
+	jt.lifecycle.JobRecorded(&j.Job, false)
+	jt.loop.applyLifecycleEffects()
+	jt.lifecycle.DriverGone(&j.Job)
+	jt.loop.applyLifecycleEffects()
+}
+
+// ownerGone is called when the driver that owns the node has exited. The job stays in the table as it is until the node stops, so that the
+// job's final record can show what was left.
+func (jt *jobTable) ownerGone(j *job, cause error) {
+	end := jt.endOf(j, cause)
+	jt.ownerEnd = &mobulav1.JobRecord{Status: end.GetStatus(), Cause: end.GetCause(), EndedUnixNs: time.Now().UnixNano()}
+}
+
+// endOfOwner returns what ownerGone has noted about a job, or nil.
+func (jt *jobTable) endOfOwner(j *job) *mobulav1.JobRecord {
+	if !j.ownsNode {
+		return nil
+	}
+	return jt.ownerEnd
+}
+
+// recordEnd records how a job ended. The control plane then marks the job's actors dead.
+func (jt *jobTable) recordEnd(j *job, cause error) {
+	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: jt.endOf(j, cause)}}, nil)
+	if !jt.loop.closing() {
+		jt.lastEnd = jt.recorder.Queued()
+	}
+}
+
+// endFlushTimeout is how long a closing node waits for the control plane to record the ends of jobs.
+const endFlushTimeout = 2 * time.Second
+
+// flushEnds waits until the control plane knows how the jobs have ended whose drivers exited before the node began to close. It would
+// otherwise record them as failed together with the node. flushEnds is called without the lock.
+func (jt *jobTable) flushEnds() {
+	jt.loop.lock()
+	pending := jt.recorder.Committed() < jt.lastEnd && jt.recorder.Available()
+	jt.loop.unlock()
+	if pending {
+		ctx, cancel := context.WithTimeout(jt.ctx, endFlushTimeout)
+		defer cancel()
+		_ = jt.recorder.Flush(ctx) // The node closes in any case.
+	}
+}
+
+// endOf describes how a job ended. cause is nil if the driver has closed its session gracefully. The job must still have that session.
+func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
+	m := &mobulav1.FinishJob{JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_FAILED}
+	switch s := j.driver; {
+	case s != nil && s.stopped != nil:
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: s.stopped.Error()}
+	case s != nil && s.failure != "":
+		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_FAILED, Message: s.failure}
+	case cause != nil:
+		why := cause.Error()
+		if errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) {
+			why = "its process exited or was killed without closing its session"
+		}
+		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + why, Node: jt.nodeRef()}
+	default:
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver closed its session without an error"}
+		if s != nil && s.exitStatusUnknown {
+			m.Cause.ExitStatusUnknown, m.Cause.Message = true, "the driver's exit status is not known, so it may have failed"
+		}
+	}
+	return m
+}
+
+// presumedDead reports whether the node that would take over a remote job's objects considers this node lost, or soon will.
+func (jt *jobTable) presumedDead(j *job) bool {
+	s := j.newOwnerLink().session
+	return jt.loop.closing() || s == nil || jt.loop.session(s.id) != s
+}
