@@ -141,6 +141,7 @@ func drawCommand(t *rapid.T, v *state.View) *mobulav1.Command {
 	switch n("kind", 0, 15) {
 	case 0, 1, 2, 3:
 		c := &mobulav1.CreateActor{ActorId: id16(actor), JobId: id16(job), Class: "C", Node: at, MaxRestarts: 1, Detached: actor%6 == 0}
+		c.OutlivesDriver = actor%2 == 1
 		if actor%6 == 1 {
 			c.Namespace, c.Name = "ns", "name"
 		}

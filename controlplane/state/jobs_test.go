@@ -78,31 +78,62 @@ func TestRunsOfOneProgramShareTheMemoryOfTheirSchemas(t *testing.T) {
 	}
 }
 
-// Detached actors outlive their job, and so does what comes from them: they go on making actors, until the last has ended.
-func TestWhatOutlivesAJobMakesActorsOfItsOwn(t *testing.T) {
+func detachedActor(actor, job, node int, name string) *mobulav1.Command {
+	c := createActor(actor, job, node, 1, name)
+	c.Detached = true
+	return create(c)
+}
+
+func descendant(actor, job, node int, name string) *mobulav1.Command {
+	c := createActor(actor, job, node, 1, name)
+	c.OutlivesDriver = true
+	return create(c)
+}
+
+func TestAJobIsOpenUntilItsLastDetachedActorHasDied(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]*mobulav1.Command{
+		"it exits": actorDead(20, 1, mobulav1.CauseKind_CAUSE_KIND_EXITED), "it is killed": endActor(20, true), "its node is lost": nodeDead(2, 1),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t)
+			r.ok(setLimits(func(l *mobulav1.StateLimits) { l.EndedJobs = 1 }))
+			r.ok(register(1, 1))
+			r.ok(register(2, 1))
+			r.ok(startJob(10, 1, 1))
+			r.ok(detachedActor(20, 10, 2, "supervisor"))
+			r.ok(descendant(21, 10, 1, "child"))
+			r.ok(create(createActor(22, 10, 1, 1, "of the driver")))
+			r.ok(finishJob(10))
+			for job := 11; job <= 12; job++ { // These would displace the record of a closed job.
+				r.ok(startJob(job, 1, 1))
+				r.ok(finishJob(job))
+			}
+			if job := r.job(10); !job.GetOpen() || runs(job) || r.name("child") == nil || r.name("of the driver") != nil {
+				t.Errorf("the wrong actors have outlived the job %v", job)
+			}
+			r.ok(descendant(23, 10, 1, "later child"))
+			r.ok(putLineage(10, 1))
+			r.want(codeEnded, create(createActor(24, 10, 1, 1, "")))
+
+			r.ok(proto.CloneOf(end))
+			if r.job(10).GetOpen() || r.name("child") != nil || r.name("later child") != nil {
+				t.Errorf("the descendants have outlived the last detached actor of %v", r.job(10))
+			}
+			r.want(codeEnded, descendant(25, 10, 1, ""))
+			r.want(codeEnded, putLineage(10, 2))
+		})
+	}
+}
+
+func TestALateDetachedActorOpensItsJobAgain(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.ok(setLimits(func(l *mobulav1.StateLimits) { l.EndedJobs = 1 }))
 	r.ok(register(1, 1))
 	r.ok(startJob(10, 1, 1))
-	outliving := func(actor int, name string) *mobulav1.Command {
-		c := createActor(actor, 10, 1, 1, name)
-		c.Detached = true
-		return create(c)
-	}
-	r.ok(outliving(20, "first"))
-	r.ok(create(createActor(21, 10, 1, 1, "of the driver")))
 	r.ok(finishJob(10))
-	if r.name("first") == nil || r.name("of the driver") != nil {
-		t.Error("the wrong actors have outlived their job")
-	}
-	r.ok(outliving(22, "second"))
-	r.want(codeEnded, create(createActor(23, 10, 1, 1, "third")))
-	r.ok(startJob(11, 1, 1))
-	r.ok(finishJob(11)) // the record of the first job is forgotten
-	r.ok(outliving(24, "fourth"))
-	for _, actor := range []int{20, 22, 24} {
-		r.ok(actorDead(actor, 1, mobulav1.CauseKind_CAUSE_KIND_EXITED))
-	}
-	r.want(codeNotFound, outliving(25, "fifth"))
+	r.ok(detachedActor(20, 10, 1, ""))
+	r.ok(descendant(21, 10, 1, ""))
+	r.want(codeNotFound, detachedActor(22, 11, 1, ""))
 }

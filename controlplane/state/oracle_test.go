@@ -41,6 +41,7 @@ func drawCommand(t *rapid.T, s *State) *mobulav1.Command {
 		return finishJob(job)
 	case 6, 7, 8:
 		c := createActor(actor, job, node, epoch, name)
+		c.OutlivesDriver = rapid.Bool().Draw(t, "outlives")
 		c.Detached, c.MaxRestarts = rapid.Bool().Draw(t, "detached"), int32(n("restarts", -1, 2))
 		c.GetIfExists = name != "" && rapid.Bool().Draw(t, "get")
 		return create(c)
@@ -186,6 +187,7 @@ func TestReplicasAgree(t *testing.T) {
 func checkIndexes(t *rapid.T, kept, built *State) {
 	for name, pair := range map[string][2]*tree[struct{}]{
 		"liveActorsByJob":  {&kept.liveActorsByJob, &built.liveActorsByJob},
+		"detachedByJob":    {&kept.detachedByJob, &built.detachedByJob},
 		"liveActorsByNode": {&kept.liveActorsByNode, &built.liveActorsByNode},
 		"liveJobsByNode":   {&kept.liveJobsByNode, &built.liveJobsByNode},
 		"lineageByJob":     {&kept.lineageByJob, &built.lineageByJob},
@@ -261,10 +263,18 @@ func checkInvariants(t *rapid.T, mirror map[mobulav1.Table]map[string]*mobulav1.
 			deadNodes++
 		}
 	}
-	for _, r := range jobs {
-		if r.GetJob().GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING {
+	hasDetached := map[string]bool{}
+	for _, r := range actors {
+		if a := r.GetActor(); a.GetDetached() && a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+			hasDetached[string(a.GetJobId())] = true
+		}
+	}
+	for id, r := range jobs {
+		if job := r.GetJob(); job.GetOpen() != (!runs(job) && hasDetached[id]) {
+			t.Fatalf("a job is open without a detached actor, or closed with one: %v", r)
+		} else if !runs(job) && !job.GetOpen() {
 			endedJobs++
-		} else if !lives(r.GetJob().GetNode()) {
+		} else if runs(job) && !lives(r.GetJob().GetNode()) {
 			t.Fatalf("job runs on a node that does not live: %v", r)
 		}
 	}
@@ -276,7 +286,7 @@ func checkInvariants(t *rapid.T, mirror map[mobulav1.Table]map[string]*mobulav1.
 			continue
 		}
 		job := jobs[string(a.GetJobId())].GetJob()
-		if !lives(a.GetNode()) || (!a.GetDetached() && job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING) {
+		if !lives(a.GetNode()) || !a.GetDetached() && !runs(job) && (!a.GetOutlivesDriver() || !job.GetOpen()) {
 			t.Fatalf("actor lives without its node or job: %v", r)
 		}
 		if a.GetName() == "" {

@@ -80,7 +80,8 @@ func SpreadTable(t mobulav1.Table) bool {
 }
 
 // Stage returns how many commands from the start of a list may be applied by their shards at the same time, with the outcome of applying
-// them in order. What changes nodes or jobs does not share a stage with what is spread, which depends on them.
+// them in order. What changes nodes or jobs does not share a stage with what is spread, which depends on them. The exception is the
+// death of a job's last detached actor: a descendant that follows it may be recorded, and is then ended by the next Mirror.
 func Stage(commands []*mobulav1.Command) int {
 	cluster, spread := false, false
 	for i, c := range commands {

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"errors"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -24,11 +23,13 @@ var relayNodes = map[string]id.Node{"origin": {1}, "middle": {2}, "third": {3}, 
 func openRelay(t *testing.T, beforeNesting func(*job)) *relay {
 	t.Helper()
 	e := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
+	jobs := newJobRecords()
 	start := func(name string) *world {
 		w := open(t, func(c *Config) {
 			c.NodeID, c.Network, c.Resources.Custom[name] = relayNodes[name], port{e, relayNodes[name]}, 4*unit
 		})
 		e.nodes[w.n.id], w.control.alone = w.n, relayNodes
+		w.control.locked(func() { w.control.jobs = jobs })
 		w.knows(id.Node{1}, id.Node{2}, id.Node{3})
 		return w
 	}
@@ -71,6 +72,11 @@ func (r *relay) loseMiddle(lose func(*world)) {
 		})
 		return why
 	})
+}
+
+// record sets the job's record in the control plane.
+func (r *relay) record(status mobulav1.JobStatus, open bool) {
+	r.third.control.jobs.put(&mobulav1.JobRecord{JobId: r.driver.welcome.GetJobId(), Status: status, Open: open})
 }
 
 // resultOf returns the result of a call of the driver. It skips the outcome of the task on the lost node.
@@ -156,7 +162,7 @@ func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
 	t.Parallel()
 	for ending, end := range map[string]func(*relay){
 		"the driver exits":          func(r *relay) { r.driver.goodbye() },
-		"the driver's node is lost": func(r *relay) { r.origin.close() },
+		"the driver's node is lost": func(r *relay) { r.origin.close(); r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, false) },
 	} {
 		for state, prepare := range map[string]func(*relay){
 			"through the intermediate node": func(*relay) {},
@@ -181,40 +187,59 @@ func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
 	}
 }
 
-// Other nodes may bring a job back to its driver's node before they hear that the driver has exited. The job is then a remote job there too.
-func TestJobEndsThoughItCameBackToTheNodeOfItsDriver(t *testing.T) {
+func TestWorkOfTheDriverStopsOnAllNodesWithoutTheControlPlane(t *testing.T) {
 	t.Parallel()
-	for name, lost := range map[string]string{"that node does not link to itself": "unreached", "other nodes do not use it for their driver link": "third"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			former := relayNodes["unreached"]
-			r := openRelay(t, func(j *job) { j.driverNode = driverNode{node: former} })
-			for _, w := range []*world{r.middle, r.third} {
-				var l *link
-				w.locked(func(n *Node) {
-					for _, j := range n.jobs.byID {
-						l = n.peers.connect(j, former, "", 0)
-					}
-				})
-				if <-l.opened; l.refused != nil {
-					t.Fatal(l.refused)
-				}
+	r := openRelay(t, nil)
+	var releases []func()
+	for _, w := range []*world{r.origin, r.middle, r.third} {
+		releases = append(releases, w.control.hold())
+		defer releases[len(releases)-1]()
+	}
+	r.driver.goodbye()
+	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
+		t.Errorf("the nested task is not cancelled: %v", got)
+	}
+	for _, release := range releases {
+		release()
+	}
+	for _, w := range []*world{r.origin, r.middle, r.third} {
+		w.quiescent()
+	}
+}
+
+func TestJobStaysOnANodeForAsLongAsItsRecordIsOpen(t *testing.T) {
+	t.Parallel()
+	r := openRelay(t, nil)
+	r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, true)
+	r.middle.cut()
+	wait.UntilMet(t, func() (why string) {
+		r.third.locked(func(n *Node) {
+			if j := n.jobs.get(id.Job(r.driver.welcome.GetJobId())); j == nil || !j.Driverless() || n.follower.reading {
+				why = "the node has not kept the job without its driver"
 			}
-			w := map[string]*world{"unreached": r.unreached, "third": r.third}[lost]
-			w.locked(func(n *Node) {
-				for _, j := range n.jobs.byID {
-					j.driverLink.session.conn.Fail(errors.New("the driver link breaks"))
-				}
-			})
-			wait.UntilMet(t, func() (why string) {
-				w.locked(func(n *Node) {
-					if len(n.jobs.byID) > 0 {
-						why = "the job has a driver link that does not lead to a driver"
-					}
-				})
-				return why
-			})
 		})
+		return why
+	})
+	r.record(mobulav1.JobStatus_JOB_STATUS_FAILED, false)
+	r.third.quiescent()
+}
+
+// Other nodes may bring a job back to its driver's node before they hear that the driver has exited. The job is then a remote job there too.
+func TestJobEndsOnAllNodesIfItComesBackToTheNodeOfItsDriver(t *testing.T) {
+	t.Parallel()
+	former := relayNodes["unreached"]
+	r := openRelay(t, func(j *job) { j.driverNode = driverNode{node: former} })
+	r.third.locked(func(n *Node) {
+		for _, j := range n.jobs.byID {
+			n.peers.connect(j, former, "", 0)
+		}
+	})
+	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
+		t.Errorf("the nested task is not cancelled: %v", got)
+	}
+	r.record(mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, false)
+	for _, w := range []*world{r.middle, r.third, r.unreached} {
+		w.quiescent()
 	}
 }
 
@@ -236,7 +261,7 @@ func TestTaskOnTheThirdNodeCanUseTheNodeOfTheDriver(t *testing.T) {
 	}
 }
 
-func TestNodeOfTheDriverTakesOverFromTheThirdNodeAfterTheRelink(t *testing.T) {
+func TestNodeOfTheDriverTakesOverFromTheThirdNodeOverANewDriverLink(t *testing.T) {
 	t.Parallel()
 	r := openRelay(t, nil)
 	task := r.driver.submit(r.driver.template(aFunction, only("third")))

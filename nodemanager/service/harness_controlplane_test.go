@@ -21,7 +21,8 @@ type control struct {
 	others                             []id.Node          // nodes that have free capacity
 	alone                              map[string]id.Node // the only node that has each of these resources
 	deaths                             chan id.Node
-	lineage                            *sync.Map // of *mobulav1.LineageRecord; nodes may share it
+	lineage                            *sync.Map   // of *mobulav1.LineageRecord; nodes may share it
+	jobs                               *jobRecords // nil, or shared by nodes
 
 	mu       sync.Mutex // guards the fields below
 	commands []*mobulav1.Command
@@ -89,6 +90,7 @@ func (c *control) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCommandsRe
 	result := new(mobulav1.BatchResult)
 	for _, command := range r.GetBatch().GetCommands() {
 		c.commands = append(c.commands, command)
+		c.jobs.apply(command)
 		result.Results = append(result.Results, c.apply(command))
 	}
 	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
@@ -106,7 +108,7 @@ func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 	case *mobulav1.Command_FinishJob:
 		c.ended[string(k.FinishJob.GetJobId())] = true
 		for aid, a := range c.actors {
-			if string(a.GetJobId()) == string(k.FinishJob.GetJobId()) && !a.GetDetached() {
+			if string(a.GetJobId()) == string(k.FinishJob.GetJobId()) && !outlivesDriver(a) {
 				c.endActor(aid)
 			}
 		}
@@ -127,11 +129,12 @@ func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 }
 
 func (c *control) createActor(m *mobulav1.CreateActor, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
-	if c.ended[string(m.GetJobId())] && !m.GetDetached() {
+	if c.ended[string(m.GetJobId())] && !m.GetDetached() && !m.GetOutlivesDriver() {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ENDED}
 	}
 	a := &mobulav1.ActorRecord{
 		ActorId: m.GetActorId(), JobId: m.GetJobId(), Name: m.GetName(), Namespace: m.GetNamespace(), Class: m.GetClass(), Detached: m.GetDetached(),
+		OutlivesDriver: m.GetOutlivesDriver(),
 	}
 	if m.GetName() != "" {
 		name := m.GetNamespace() + "\x00" + m.GetName()
@@ -187,6 +190,9 @@ func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest,
 		}
 		if k.GetTable() == mobulav1.Table_TABLE_NODES && slices.Contains(c.others, id.Node(k.GetId())) {
 			record = nodeRecord(id.Node(k.GetId()))
+		}
+		if job := c.jobs.get(k.GetId()); k.GetTable() == mobulav1.Table_TABLE_JOBS && job != nil {
+			record.Kind = &mobulav1.Record_Job{Job: job}
 		}
 		found, _ := c.lineage.Load(string(k.GetId()))
 		if r, ok := found.(*mobulav1.LineageRecord); ok {
@@ -278,8 +284,12 @@ func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	}
 }
 
-// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only a watch of the nodes gets events.
+// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only the watches of the nodes and of shared jobs get events.
 func (c *control) WatchRecords(ctx context.Context, r *mobulav1.WatchRecordsRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[mobulav1.WatchRecordsResponse], error) {
+	var jobs *jobRecords
+	if c.locked(func() { jobs = c.jobs }); r.GetPrefix().GetTable() == mobulav1.Table_TABLE_JOBS && jobs != nil {
+		return &jobStream{ctx: ctx, records: jobs}, nil
+	}
 	if r.GetPrefix().GetTable() != mobulav1.Table_TABLE_NODES {
 		return &deathStream{ctx: ctx, c: new(control)}, nil
 	}

@@ -213,6 +213,7 @@ func openThreeNodes(t *testing.T) *threeNodes {
 	t.Helper()
 	e := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
 	c := &threeNodes{nodes: make(map[string]*world), workers: make(map[string]*peer)}
+	jobs := newJobRecords()
 	for _, name := range []string{"origin", "middle", "third"} {
 		w := open(t, func(c *Config) {
 			c.NodeID, c.Network, c.Resources.Custom[name] = relayNodes[name], port{e, relayNodes[name]}, 4*unit
@@ -221,7 +222,9 @@ func openThreeNodes(t *testing.T) *threeNodes {
 			}
 		})
 		c.nodes[name], e.nodes[w.n.id] = w, w.n
-		w.control.locked(func() { w.control.alone, w.control.lineage = relayNodes, c.nodes["origin"].control.lineage })
+		w.control.locked(func() {
+			w.control.alone, w.control.lineage, w.control.jobs = relayNodes, c.nodes["origin"].control.lineage, jobs
+		})
 		w.knows(id.Node{1}, id.Node{2}, id.Node{3})
 	}
 	c.d = c.nodes["origin"].driver()

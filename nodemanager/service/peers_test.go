@@ -43,6 +43,7 @@ func openDialing(t *testing.T) (*world, dialRecorder) {
 func TestALinkWaitsForItsPredecessorAndNotForOtherJobs(t *testing.T) {
 	t.Parallel()
 	w, network := openDialing(t)
+	w.control.locked(func() { w.control.jobs = newJobRecords() })
 	other, job := w.playNode(id.Node{9}, 1), id.Job{9}
 	first := welcomed(other.link(job, forCalls, func(h *mobulav1.Hello) { h.SendsExecutable = true }))
 	first.template(aFunction)

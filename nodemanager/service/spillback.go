@@ -361,7 +361,8 @@ func (sb *spillback) stop(l *link, t *task, force bool) {
 		sb.remoteActors.killAt(l, t.id())
 		return
 	}
-	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: t.first.ID[:], Force: force, Recursive: !t.extras().keepsChildren})
+	keepsChildren := t.extras().keepsChildren || t.tmpl.job.Driverless() && t.StopsWithDriver() // The peer knows which of them stop with the driver.
+	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: t.first.ID[:], Force: force, Recursive: !keepsChildren})
 }
 
 // nodeLost retries or fails the tasks and actors of a lost peer.

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net"
 	"slices"
@@ -34,6 +35,9 @@ type port struct {
 
 // Dial implements Network.
 func (p port) Dial(ctx context.Context, node id.Node, _, protocol string) (net.Conn, error) {
+	if p.nodes[node] == nil {
+		return nil, errors.New("the node is gone")
+	}
 	if protocol == ProtocolBulk {
 		p.fetches.Add(1)
 	}

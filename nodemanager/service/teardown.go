@@ -172,6 +172,9 @@ func (n *Node) objectFreed(o *ownership.Object) {
 		if m.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && o == m.object() {
 			n.remote.releaseLender(o)
 			n.actors.handleDropped(m.actor())
+			if m.actor() == nil { // A constructor that was refused may have adopted the handle of a remote actor.
+				n.remoteActors.handleFreed(o)
+			}
 		}
 	case *borrowedObject:
 		n.remoteActors.handleFreed(o)

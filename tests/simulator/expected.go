@@ -25,7 +25,9 @@ var Causes = []*Cause{
 	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
 	{
 		"an actor depends on the link to its owner", "7",
-		[]Symptom{heldActorStops, callFails, lookupFails, wrongRecord, twoIncarnations, twoWithOneName, tooManyRestarts, survivesKill, hang, leftInRecords},
+		[]Symptom{
+			heldActorStops, stopsWithDriver, callFails, lookupFails, wrongRecord, twoIncarnations, twoWithOneName, tooManyRestarts, survivesKill, hang, leftInRecords,
+		},
 		lostItsOwner,
 	},
 	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
@@ -110,11 +112,18 @@ func lostAGroupOwner(h *history, v *violation) bool {
 	})
 }
 
-// lostItsOwner reports whether the node that has created an actor was down, or a link over which its constructor was sent had closed.
+// lostItsOwner reports whether the node that has created an actor was down, or a link over which its constructor was sent had closed. The
+// fence of such an actor kills its process, and with it the actors that share the process.
 func lostItsOwner(h *history, v *violation) bool {
 	closed := closedLinks(h, v.at)
+	lostLink := func(x *work) bool {
+		return slices.ContainsFunc(h.hops(x), func(hop hop) bool { return slices.Contains(closed, hop.link) })
+	}
 	return anyNeed(h, v, func(x *work) bool {
-		return x.owner().wasDown(v.at) || slices.ContainsFunc(h.hops(x), func(hop hop) bool { return slices.Contains(closed, hop.link) })
+		return x.owner().wasDown(v.at) || lostLink(x) || slices.ContainsFunc(h.works, func(other *work) bool {
+			return other.op.Kind == scenario.Actor && lostLink(other) &&
+				slices.ContainsFunc(other.received, func(p *process) bool { return p.end == byNode && slices.Contains(x.received, p) })
+		})
 	}, scenario.Actor)
 }
 

@@ -91,15 +91,20 @@ func (h *history) reasonToStop(x *work) string {
 		return x.abandoned
 	case x.op.Kind == scenario.Call: // A call to a surviving actor is never cancelled.
 		return ""
-	case x.job.exited != 0 && !x.outlivesDriver:
+	case x.job.hasEnded() && !x.outlivesDriver:
 		return "its driver has exited"
-	case x.job.exited != 0 && !x.op.Detached && !h.hasDetachedActor(x.job):
+	case x.job.hasEnded() && !x.op.Detached && !h.hasDetachedActor(x.job):
 		return "its job has closed"
 	case x.group != nil && h.reasonToStop(x.group) != "":
 		return "its group is removed"
 	default:
 		return ""
 	}
+}
+
+// hasEnded reports whether a job's driver has exited, or its node was declared dead. The driver of a paused node exits only when it wakes.
+func (j *job) hasEnded() bool {
+	return j.exited != 0 || j.driver != nil && j.driver.node.declaredDead != 0
 }
 
 // hasDetachedActor reports whether a job has a detached actor that must still be alive.

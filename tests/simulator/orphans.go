@@ -54,7 +54,10 @@ func (h *history) reachable(isRoot func(*work) bool) map[*work]bool {
 		}
 	}
 	for _, x := range h.works {
-		if keeps[x] = append(keeps[x], x.contains...); x.op.GetIfExists {
+		if !x.failed || x.op.Items > 0 { // An error has replaced what a killed process has returned.
+			keeps[x] = append(keeps[x], x.contains...)
+		}
+		if x.op.GetIfExists {
 			keeps[x] = append(keeps[x], h.candidates(x)...)
 		}
 		if !x.isUnfinished() {
