@@ -23,6 +23,7 @@ type callRouter struct {
 	loop         *eventLoop
 	jobs         *jobTable
 	actors       *actorTable
+	peers        *peerLinks
 	remote       *remoteObjects
 	remoteActors *remoteActors
 	locator      *actorLocator
@@ -297,12 +298,29 @@ func (cr *callRouter) killUpstream(s *session, m *mobulav1.KillActor, aid id.Act
 	}
 	if a := cr.actors.get(aid); a == nil || a.State() != lifecycle.Dead {
 		cr.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, m)
+		cr.confirmKill(s.job, x.link, aid, m)
 	}
 	return true
 }
 
 func (cr *callRouter) sendKill(r *route, l *link, m *mobulav1.KillActor) {
 	cr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: r.id[:], NoRestart: m.GetNoRestart()})
+	cr.confirmKill(r.job, l, r.id, m)
+}
+
+// confirmKill warns a job's driver if a link closes before its peer has answered a query that follows a kill. The kill is not sent again,
+// because it might hit the next incarnation. A final kill needs no warning, because it is recorded.
+func (cr *callRouter) confirmKill(j *job, l *link, aid id.Actor, m *mobulav1.KillActor) {
+	if m.GetNoRestart() || j.Ended() {
+		return
+	}
+	cr.loop.goBackground(func() {
+		if _, err := cr.peers.ask(cr.ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_LocateActor{LocateActor: aid[:]}}); err != nil {
+			cr.loop.locked(func() {
+				cr.jobs.warn(j, fmt.Sprintf("actor %v may not have been killed for a restart, because the connection to %s has closed; kill it again if it has not restarted", aid, l.name()))
+			})
+		}
+	})
 }
 
 // takeKill returns the kill that has waited for a link, or nil, and forgets it.

@@ -261,6 +261,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		kept:    make(map[specKey][]*actor),
 	}
 	n.router = &callRouter{
+		peers:        n.peers,
 		jobs:         n.jobs,
 		specs:        n.specs,
 		shared:       n.shared,

@@ -57,6 +57,15 @@ func (op *orphanage) onProcessLost(s *session) {
 	}
 }
 
+// onLinkEnded marks the function tasks that the peer of a closed link has forwarded. That peer retries them or is dead, so only other holders
+// can still need them.
+func (op *orphanage) onLinkEnded(l *link) {
+	if j := l.job; j.budget.forwardedHere > 0 && !j.Ended() && !op.loop.closing() {
+		tasks := j.unfinished(func(c *scheduler.Class) bool { return !c.Spec().Actor })
+		op.add(slices.DeleteFunc(tasks, func(t *task) bool { return t.from.link != l || t.original() != t }), nil)
+	}
+}
+
 // onActorLost marks the work of an incarnation that was killed on this node. onProcessLost handles a crash.
 func (op *orphanage) onActorLost(a *actor, cause *mobulav1.ErrorValue) {
 	if a.creation == nil {

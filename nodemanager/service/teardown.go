@@ -141,6 +141,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	n.remote.nodeLost(l, cause)
 	n.groups.nodeLost(l)
 	n.detachedGroups.linkEnded(l)
+	n.orphans.onLinkEnded(l)
 	n.loop.goBackground(func() { _ = l.bytes.Close() }) // Close fails the running pulls and waits for them.
 	if j.driverLink == l {
 		n.driverRoutes.onLinkClosed(j, cause)

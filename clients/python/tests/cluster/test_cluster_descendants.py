@@ -10,6 +10,7 @@ import mobula
 from mobula.exceptions import ActorDiedError
 from mobula.util import placement_group
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+from mobula.util.state import list_jobs
 
 NODES = ("head", "second", "third")
 
@@ -100,10 +101,39 @@ def test_descendants_outlive_the_driver_and_stop_with_the_detached_actor(cluster
     eventually(lambda: not any(map(alive, children + grandchildren)))
 
 
+def test_a_job_whose_detached_actor_a_task_has_made_is_listed_as_ended_and_keeps_its_descendants(cluster, tmp_path):
+    deploy = mobula.remote(num_cpus=0, resources={"second": 1})(lambda: member("second", name="parent", lifetime="detached"))
+    children = start_work(get(deploy.remote()), "head", tmp_path)
+    job = mobula.get_runtime_context().get_job_id()
+    exit_driver(cluster)
+
+    eventually(lambda: [row.status for row in list_jobs() if row.job_id == job] == ["SUCCEEDED"])
+    (tmp_path / "release").touch()
+    parent = mobula.get_actor("parent")
+    assert get(parent.child_pids.remote()) == children
+    late = get(parent.start_child.remote("third", name="late", max_restarts=1))
+    assert get(mobula.get_actor("late").pid.remote()) == get(late.pid.remote())
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("graceful", [False, True])
+@pytest.mark.short_lease
+def test_descendants_survive_the_node_of_a_driver_that_has_exited(cluster, tmp_path, graceful):
+    mobula.shutdown()
+    mobula.init(cluster.named["third"].directory, namespace="kept")
+    get(member("head").pid.remote())  # The driver's node brings the job to the head.
+    children = start_work(member("second", name="parent", lifetime="detached"), "head", tmp_path)
+    exit_driver(cluster)
+    cluster.remove_node(cluster.named["third"], allow_graceful=graceful)
+
+    (tmp_path / "release").touch()
+    assert get(mobula.get_actor("parent").child_pids.remote()) == children
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("node", ["head", "third"])
 @pytest.mark.short_lease
-def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_path, node):
+def test_descendants_whose_owner_is_lost_stop_although_the_job_is_open(cluster, tmp_path, node):
     parent = member("second", lifetime="detached")
     pids = start_work(parent, node, tmp_path)
     grandchildren = start_work(get(parent.get_child.remote()), node, tmp_path)
@@ -112,9 +142,7 @@ def test_descendants_whose_owner_is_lost_do_not_outlive_the_driver(cluster, tmp_
     cluster.remove_node(cluster.named["second"], allow_graceful=False)
     exit_driver(cluster)
 
-    eventually(lambda: not any(map(alive, pids)))
-    if node == "head":  # Another node does not learn of the driver's exit while the job continues.
-        eventually(lambda: not any(map(alive, grandchildren)))
+    eventually(lambda: not any(map(alive, [*pids, grandchildren[0]])))  # An actor that is no longer held leaves its tasks running.
     other = mobula.get_actor("other")
     assert get(get(other.get_child.remote()).pid.remote()) == kept[0]
     assert alive(kept[1])
