@@ -1,6 +1,8 @@
 package service
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -173,5 +175,25 @@ func TestAnExceptionOnAnotherNodeIsRetriedByTheCallersNode(t *testing.T) {
 		if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED); e.GetAttempt() != attempts {
 			t.Errorf("%s is the error of attempt %d", name, e.GetAttempt())
 		}
+	}
+}
+
+func TestTheDriverIsWarnedIfALinkClosesUnderAKillThatAllowsARestart(t *testing.T) {
+	t.Parallel()
+	c := openLentHandle(t, restarts(1))
+	host, e := c.construct()
+	host.done(e, "made")
+	owner, sender := c.nodes["middle"], c.nodes["third"]
+	owner.locked(func(*Node) { // The peer cannot answer before the link has closed.
+		sender.locked(func(n *Node) {
+			for j := range n.jobs.values() {
+				l := j.linkTo(owner.n.id)
+				n.router.confirmKill(j, l, c.actor.id, new(mobulav1.KillActor))
+				l.session.conn.Fail(errors.New("the connection breaks"))
+			}
+		})
+	})
+	if got := c.d.warning(); !strings.Contains(got, "may not have been killed") {
+		t.Errorf("the warning is %q", got)
 	}
 }

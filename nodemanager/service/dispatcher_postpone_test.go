@@ -50,7 +50,7 @@ func TestACallWithALostArgumentDoesNotKeepItsActorFromTheReconstruction(t *testi
 			host.done(host.executes(needed), "called")
 			other.result(needed, 0)
 
-			again := c.nodes["middle"].worker()
+			again := c.worker("middle") // The job has stayed on that node.
 			again.done(again.executes(producer), "reconstructed")
 			if got := text(host.executes(waiting).GetResolved()[0].GetValue()); got != "reconstructed" {
 				t.Errorf("the argument is %q", got)

@@ -292,3 +292,21 @@ func TestNodeOfTheDriverTakesOverFromTheThirdNodeOverANewDriverLink(t *testing.T
 		}
 	}
 }
+
+func TestATaskOfAClosedLinkStopsUnlessSomebodyElseHoldsIt(t *testing.T) {
+	t.Parallel()
+	c := openThreeNodes(t)
+	c.start("third") // The driver link leads to the driver's node.
+	c.start("middle")
+	middle, third := c.worker("middle"), c.worker("third")
+	held := middle.submit(middle.template(aFunction, only("third")))
+	third.executes(held)
+	c.lendToThird(held.object(0))
+	running := third.executes(middle.submit(middle.template(aFunction, only("third"))))
+
+	c.nodes["middle"].cut()
+	if got := expect[*mobulav1.CancelTask](third); got.GetHandle() != running.GetHandle() {
+		t.Errorf("the wrong task is cancelled: %v", got)
+	}
+	third.silence()
+}

@@ -3,6 +3,7 @@ package service
 import (
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -132,4 +133,29 @@ func TestALinkForCallsCopiesTheProgramOnlyWhenATaskFollows(t *testing.T) {
 	d.goodbye()
 	there.quiescent()
 	here.quiescent()
+}
+
+func TestOnlyTheTasksFailIfAProgramThatIsCopiedLateCannotBeStored(t *testing.T) {
+	t.Parallel()
+	here, there := openBoth(t)
+	d := here.driverOf("the program")
+	var j *job
+	here.locked(func(n *Node) {
+		j = n.jobs.get(id.Job(d.welcome.GetJobId()))
+		j.code.digest = func() []byte { return make([]byte, 32) } // The file seems to have changed.
+	})
+	l, err := here.n.peers.linkForCalls(t.Context(), j, there.n.id, new(string))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	e := d.failure(d.submit(d.template(aFunction, only("far"))), mobulav1.ErrorKind_ERROR_KIND_WORKER_START)
+	if !strings.Contains(e.GetMessage(), "cannot store it") {
+		t.Errorf("the error is %q", e.GetMessage())
+	}
+	here.locked(func(*Node) {
+		if l.session == nil {
+			t.Error("the link for calls has closed")
+		}
+	})
 }

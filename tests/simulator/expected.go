@@ -20,7 +20,7 @@ type Cause struct {
 
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
-	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, hang}, lostAGroupOwner},
+	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, stopsWithDriver, hang}, lostAGroupOwner},
 	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, lostAMiddleNode},
 	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
 	{
@@ -30,7 +30,11 @@ var Causes = []*Cause{
 		},
 		lostItsOwner,
 	},
-	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops}, lostAHoldOnItsHandle},
+	{"the holds on a handle form a chain", "5", []Symptom{heldActorStops, stopsWithDriver, callFails}, lostAHoldOnItsHandle},
+	{
+		"a job closes while its detached actor has no owner", "7", []Symptom{stopsWithDriver, heldActorStops, callFails, valueIsLost, lookupFails},
+		lostTheOwnerOfItsAncestor,
+	},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
 	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
@@ -95,8 +99,25 @@ func passesThroughAGroupOwner(h *history, v *violation) bool {
 // runsAwayFromItsOwner reports whether an actor was forwarded.
 func runsAwayFromItsOwner(h *history, v *violation) bool { return len(h.hops(v.work)) > 0 }
 
+// lostAHoldOnItsHandle reports whether an actor has stopped as unused after a link had closed over which its handle has travelled.
 func lostAHoldOnItsHandle(h *history, v *violation) bool {
-	return slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(v.work) })
+	actor := v.work
+	if v.symptom == callFails {
+		if actor = v.work.actor; !strings.Contains(v.err.GetMessage(), "no handle of it was left") {
+			return false
+		}
+	}
+	return slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(actor) })
+}
+
+// lostTheOwnerOfItsAncestor reports whether work descends from a detached actor in an ended job, and the node that has created one of the job's
+// detached actors was down.
+func lostTheOwnerOfItsAncestor(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		return x.outlivesDriver && !x.op.Detached && x.job.hasEnded() && slices.ContainsFunc(h.works, func(other *work) bool {
+			return other.job == x.job && other.op.Kind == scenario.Actor && other.op.Detached && other.owner().wasDown(v.at)
+		})
+	}, scenario.Task, scenario.Actor, scenario.Put)
 }
 
 // lostAMiddleNode reports whether a value's ref has travelled over a link that has closed, while its owner lived.
