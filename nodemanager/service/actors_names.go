@@ -35,15 +35,29 @@ func (ab *actorTable) listNames(ctx context.Context, s *session, q *mobulav1.Lis
 // claimName asks the control plane for an actor's name before the constructor runs. If no answer comes in time, the actor fails. Its death is
 // recorded after its claim, so a late grant of the name is released again.
 func (ab *actorTable) claimName(a *actor) {
-	late := time.AfterFunc(ab.limits.claim, func() {
+	ab.claim(a, ab.limitClaim(a, ab.limits.claim, ab.recorder.TimeoutError), false)
+}
+
+// limitClaim starts the timer that fails an actor whose name is still undecided.
+func (ab *actorTable) limitClaim(a *actor, limit time.Duration, why func() *mobulav1.ErrorValue) *time.Timer {
+	return time.AfterFunc(limit, func() {
 		ab.loop.locked(func() {
 			if !ab.loop.closing() {
-				ab.lifecycle.NameTimedOut(&a.Actor, ab.recorder.TimeoutError(), ab.loop.now())
+				ab.lifecycle.NameTimedOut(&a.Actor, why(), ab.loop.now())
 				ab.loop.applyLifecycleEffects()
 			}
 		})
 	})
-	ab.claim(a, late, false)
+}
+
+// holderUnreachable returns the error of a creation whose name belongs to an actor that this node cannot reach.
+func (a *actor) holderUnreachable() *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+		Message:   fmt.Sprintf("an actor with the name %q exists in namespace %q, and its node did not answer in time", a.name, a.namespace),
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Hint:      "check the network between the two nodes, and try again",
+	}
 }
 
 // claim sends one claim for a name. If an orphan of the job has the name, claim kills the orphan and tries again. searched says that an earlier
@@ -85,7 +99,8 @@ func (ab *actorTable) onClaimAnswered(a *actor, r *mobulav1.CommandResult, faile
 		return
 	}
 	if !searched { // The holder's node may be lost, and then the search takes longer than a claim.
-		late.Reset(ab.limits.claim + lookupTimeout(ab.shared))
+		late.Stop()
+		late = ab.limitClaim(a, ab.limits.claim+lookupTimeout(ab.shared), a.holderUnreachable)
 	}
 	ab.resolver.findHolder(a.job, &mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
 		if !decide() {

@@ -285,7 +285,7 @@ func (fe *fencer) onRequest(name string, jid id.Job) {
 			}
 			if isFenced(a.creation.from.link) || isFenced(a.lineage.takenOver) {
 				fe.actors.disown(a)
-				fe.actors.end(a, a.Identity().OwnerDied(), true)
+				fe.actors.end(a, a.Identity().Fenced(), true)
 			}
 			if w := fe.lingeringWorker(a); w != nil { // The actor may have been stopped when the link closed.
 				fe.workers.kill(w, fmt.Sprintf("actor %s is restarted on another node", a))

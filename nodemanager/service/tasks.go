@@ -220,6 +220,7 @@ func (ts *taskTable) replace(old, o *ownership.Object, oid id.Object) error {
 	}
 	if old != nil {
 		ts.dir.MoveHolds(old, o)
+		o.SharedAcrossJobs = old.SharedAcrossJobs // Some of those holds may belong to other jobs.
 	}
 	return nil
 }

@@ -37,6 +37,8 @@ var Causes = []*Cause{
 	},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
 	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
+	{"the driver's node takes an actor over from a live owner", "7", []Symptom{heldActorStops, callFails}, wasCutOffFromItsDriver},
+	{"a handle from get-if-exists depends on other nodes", "7", []Symptom{callFails}, wasCutOffDuringGetIfExists},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
 	{"a kept ref has no record", "8", []Symptom{valueIsLost, callFails, hasRun, taskRunsTooOften}, lostAnObjectOwner},
 }
@@ -146,6 +148,26 @@ func lostItsOwner(h *history, v *violation) bool {
 				slices.ContainsFunc(other.received, func(p *process) bool { return p.end == byNode && slices.Contains(x.received, p) })
 		})
 	}, scenario.Actor)
+}
+
+// wasCutOffFromItsDriver reports whether the handle of a restartable actor has travelled between the actor's owner and the driver's node, over a
+// link that has closed.
+func wasCutOffFromItsDriver(h *history, v *violation) bool {
+	return anyNeed(h, v, func(x *work) bool {
+		return x.op.Retries > 0 && slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool {
+			return slices.Contains(l.nodes[:], x.owner()) && slices.Contains(l.nodes[:], x.job.driver.node) && l.mentions(x)
+		})
+	}, scenario.Actor)
+}
+
+// wasCutOffDuringGetIfExists reports whether the node that has run the get-if-exists of a call's handle was cut off from the caller, or from a
+// node of the existing actor.
+func wasCutOffDuringGetIfExists(h *history, v *violation) bool {
+	alias := v.work.actor
+	if alias == nil || !alias.op.GetIfExists {
+		return false
+	}
+	return slices.ContainsFunc(h.handlers(v.work), func(n *node) bool { return h.cutOff(alias.owner(), n) })
 }
 
 func lostAnObjectOwner(h *history, v *violation) bool {
