@@ -151,7 +151,7 @@ func (ab *actorTable) create(t *task) {
 	switch {
 	case t.from.link != nil || t.HasRun(): // The actor's owner, or its previous owner, has recorded it and claimed its name.
 		ab.tasks.schedule(t)
-	case a.name != "":
+	case a.name != "", a.detached() && ab.cfg.Network != nil && !a.job.transient(): // The record of a detached actor keeps its job open.
 		ab.claimName(a)
 	default:
 		ab.recordCreation(a, nil)

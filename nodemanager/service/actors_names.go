@@ -32,7 +32,7 @@ func (ab *actorTable) listNames(ctx context.Context, s *session, q *mobulav1.Lis
 	})
 }
 
-// claimName asks the control plane for an actor's name before the constructor runs. If no answer comes in time, the actor fails. Its death is
+// claimName records an actor, and so claims its name if it has one, before the constructor runs. If no answer comes in time, the actor fails. Its death is
 // recorded after its claim, so a late grant of the name is released again.
 func (ab *actorTable) claimName(a *actor) {
 	ab.claim(a, ab.limitClaim(a, ab.limits.claim, ab.recorder.TimeoutError), false)

@@ -34,7 +34,8 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	if a.deathRecordedByPeer {
 		return
 	}
-	if !a.LivesRemotely() && !a.job.transient() {
+	fenced := a.lineage.takenOver != nil && death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED
+	if !a.LivesRemotely() && !a.job.transient() && !fenced {
 		ab.dead = appendBounded(ab.dead, a)
 	}
 	record := func() {
@@ -46,9 +47,10 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 		}
 	}
 	switch {
-	case a.lineage.hasRecord && !a.job.Driverless() && ab.jobs.presumedDead(a.job): // The new owner may restart the actor.
-		a.lineage.expectTakeover(a.job.newOwnerLink())
+	case fenced: // If the takeover has happened by then, the record is refused as outdated.
 		ab.fencer.afterOwnerIsGone(a, a.lineage.takenOver, record)
+	case a.lineage.hasRecord && !a.job.Driverless() && ab.jobs.presumedDead(a.job): // The new owner may restart the actor.
+		ab.fencer.afterOwnerIsGone(a, a.job.newOwnerLink(), record)
 	case !a.lostItsOwner(death) || !ab.fencer.afterOwnerIsGone(a, a.creation.from.link, record):
 		record()
 	}
@@ -136,7 +138,11 @@ func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bo
 
 // note sends a record of an actor that only listings need. The control plane would keep it long after a transient job.
 func (ab *actorTable) note(a *actor, c *mobulav1.Command) {
-	if !a.job.transient() {
+	switch {
+	case a.job.transient():
+	case a.OutlivesDriver():
+		ab.recorder.Record(c, nil) // It must not be dropped, because later jobs find the actor through it.
+	default:
 		ab.recorder.Note(c)
 	}
 }

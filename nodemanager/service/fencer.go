@@ -283,8 +283,10 @@ func (fe *fencer) onRequest(name string, jid id.Job) {
 			if !closed || a.Remote() || a.job.id != jid {
 				continue
 			}
-			if isFenced(a.creation.from.link) || isFenced(a.lineage.takenOver) {
+			if isFenced(a.creation.from.link) {
 				fe.actors.disown(a)
+				fe.actors.end(a, a.Identity().Fenced(), true)
+			} else if isFenced(a.lineage.takenOver) && !a.job.Driverless() { // No actor is taken over after its driver's exit.
 				fe.actors.end(a, a.Identity().Fenced(), true)
 			}
 			if w := fe.lingeringWorker(a); w != nil { // The actor may have been stopped when the link closed.

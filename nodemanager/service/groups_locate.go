@@ -58,7 +58,7 @@ func (pg *placementGroups) locate(t *template, j *job, spec *scheduler.Spec, g *
 // mustSearch reports whether all nodes must be asked for the owner of a template's group. p is this node's record of the group, or nil.
 func (t *template) mustSearch(p *placementGroup, group []byte) bool {
 	_, known := t.job.groups[string(group)]
-	return !known && !t.routing.groupSearched && (p == nil || p.partial && !t.routing.fromPeer && t.job.driverLink == nil)
+	return !known && !t.routing.groupSearched && (p == nil || p.partial && !t.routing.fromPeer && t.job.linkToDriver() == nil)
 }
 
 // locateIn is locate for a group that this node owns, or for this node's bundles of a peer's group.
@@ -103,12 +103,12 @@ func (pg *placementGroups) decidingPeer(t *template, p *placementGroup, g *mobul
 		staysHere := ownWork && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (bundle >= 0 || t.routing.usesOwnBundles) && p.lane != nil && !p.removed
 		return owner, p == nil || elsewhere || ownWork && !staysHere
 	}
-	if ownWork && elsewhere && bundle == -1 {
+	if ownWork && elsewhere && (bundle == -1 || !p.detached) {
 		return p.from.node, true
 	}
 	// If the driver's node is not the owner, work that goes through it could reach a node twice. So the work waits for a search.
 	needsOwner := p == nil && !t.routing.groupSearched
-	if driverLink := t.job.driverLink; driverLink != nil && !needsOwner {
+	if driverLink := t.job.linkToDriver(); driverLink != nil && !needsOwner {
 		return driverLink.node, elsewhere || p == nil && !t.routing.fromPeer
 	}
 	return id.Node{}, false

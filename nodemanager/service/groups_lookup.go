@@ -77,7 +77,7 @@ func (pg *placementGroups) queryOtherNodes(s *session, q *mobulav1.Query, r *mob
 	case list != nil && len(group) == 0:
 		pg.queries.answerLater(s, q, r, func(ctx context.Context) error { return pg.listCluster(ctx, s, r) })
 	case len(group) == 16 && !pg.ownedHere(group):
-		l := s.job.driverLink // driverRoutes may replace it while the query runs without the lock.
+		l := s.job.linkToDriver() // driverRoutes may replace it while the query runs without the lock.
 		pg.queries.answerLater(s, q, r, func(ctx context.Context) error { return pg.search.askUnknownOwner(ctx, s.job, l, group, q, r) })
 	default:
 		return false
@@ -223,7 +223,7 @@ func (pg *placementGroups) searchOwnerFor(t *template, group []byte) {
 		_, err := pg.search.findOwner(ctx, t.job, group)
 		pg.loop.locked(func() {
 			if t.uses > 0 && !t.job.Ended() && !pg.loop.closing() {
-				t.routing.groupSearched = err == nil || t.job.driverLink != nil && !t.routing.fromPeer
+				t.routing.groupSearched = err == nil || t.job.linkToDriver() != nil && !t.routing.fromPeer
 				pg.spillback.reclassify(t)
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -177,10 +178,19 @@ func (cs *codeShipper) fetchDirectory(j *job, path string) error {
 }
 
 // fetchSnapshots copies the snapshots that a remote job's runtime environment names and this node lacks. It asks the driver's node first,
-// because a node in between has only the snapshots that it has needed itself.
+// because a node in between has only the snapshots that it has needed itself. After the driver's exit that node may be gone, so the job's peers
+// come first.
 func (cs *codeShipper) fetchSnapshots(j *job, environment string) error {
 	var driverLink *link
-	cs.loop.locked(func() { driverLink = j.driverLink })
+	var peers []*link
+	cs.loop.locked(func() {
+		if driverLink = j.driverLink; j.Driverless() {
+			peers = slices.DeleteFunc(slices.Clone(j.links), func(l *link) bool { return l.session == nil })
+		}
+	})
+	if slices.ContainsFunc(peers, func(l *link) bool { return cs.artifacts.FetchSnapshots(cs.ctx, l.bytes, environment) == nil }) {
+		return nil
+	}
 	if from := cs.source(j); from.node != driverLink.node {
 		direct := cs.transferClient(from.node, from.address)
 		defer direct.Close() //nolint:errcheck // the download has already succeeded or failed

@@ -214,7 +214,7 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 		}
 		return
 	}
-	if t.createsActorsInGroup() && t.group != nil && slices.Contains(t.routing.targets, s.link.node) {
+	if t.refused == nil && t.createsActorsInGroup() && t.group != nil && slices.Contains(t.routing.targets, s.link.node) {
 		m := o.report(o.taken+uint32(sb.roomBeside(s.link, t)), 0)
 		m.UseOwnBundles = true
 		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)

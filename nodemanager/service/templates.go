@@ -152,6 +152,10 @@ func (tp *templateTable) intern(s *session, m *mobulav1.Template) *template {
 	}
 	if s.link != nil {
 		key = append(key, "\x00away"...) // A peer's template is a separate one, because its tasks are not forwarded again.
+		// A peer may have two equal templates, one of which it relays. Each needs its own capacity reports.
+		for s.link.offered[j.templates.byKey[string(key)]] != nil {
+			key = append(key, 0)
+		}
 	}
 	if t := j.templates.byKey[string(key)]; t != nil {
 		return t

@@ -171,5 +171,7 @@ func wasCutOffDuringGetIfExists(h *history, v *violation) bool {
 }
 
 func lostAnObjectOwner(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool { return x.owner().wasDown(v.at) }, scenario.Put, scenario.Task, scenario.Call)
+	lost := func(x *work) bool { return x.owner().wasDown(v.at) }
+	returnsLostRef := strings.Contains(v.err.GetMessage(), "contains a ref")
+	return anyNeed(h, v, func(x *work) bool { return lost(x) || returnsLostRef && slices.ContainsFunc(x.contains, lost) }, scenario.Put, scenario.Task, scenario.Call)
 }

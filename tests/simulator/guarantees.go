@@ -31,6 +31,12 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if x.op.Kind == scenario.Group {
 		return when(kind == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.disturbed(reader, x.at, h.clock.Now()), "there is no majority")
 	}
+	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() && len(closedLinks(h, h.clock.Now())) > 0 {
+		return "the attempt that has submitted it was cancelled after a link had closed"
+	}
+	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && x.group.job.hasEnded() && h.reasonToStop(x.group) != "" {
+		return "its group is forgotten with its job"
+	}
 	if slices.Contains(stoppedKinds, kind) {
 		if reason := h.reasonToStop(x); reason != "" && (x.stopped != 0 || !h.isSafe(x)) {
 			return reason

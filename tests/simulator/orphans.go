@@ -146,6 +146,7 @@ func (w *world) orphans(fail failure) {
 		}
 		for held := range h.reachable(func(root *work) bool { return root == x }) {
 			reached[held] = reached[held] || held != x || h.isHeld(x)
+			reached[x] = reached[x] || slices.Contains(held.contains, x)
 		}
 	}
 	for _, x := range h.works {
