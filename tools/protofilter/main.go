@@ -1,4 +1,5 @@
 // Protofilter runs a protoc plugin for only some of the schemas. A template of buf cannot choose files for a single plugin.
+// It also shortens the methods UnmarshalVTUnsafe that Mobula does not call.
 //
 // Usage:
 //
@@ -12,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,9 +46,41 @@ func run(args []string) error {
 		return fmt.Errorf("encode the request: %w", err)
 	}
 	plugin := exec.Command(args[1], args[2:]...)
-	plugin.Stdin, plugin.Stdout, plugin.Stderr = bytes.NewReader(encoded), os.Stdout, os.Stderr
-	if err = plugin.Run(); err != nil {
+	plugin.Stdin, plugin.Stderr = bytes.NewReader(encoded), os.Stderr
+	if encoded, err = plugin.Output(); err != nil {
 		return fmt.Errorf("run %s: %w", strings.Join(args[1:], " "), err)
 	}
-	return nil
+	var response pluginpb.CodeGeneratorResponse
+	if err = proto.Unmarshal(encoded, &response); err != nil {
+		return fmt.Errorf("decode the response: %w", err)
+	}
+	for _, file := range response.GetFile() {
+		file.Content = new(shortenUnsafe(file.GetContent()))
+	}
+	if encoded, err = proto.Marshal(&response); err != nil {
+		return fmt.Errorf("encode the response: %w", err)
+	}
+	_, err = os.Stdout.Write(encoded)
+	return err
+}
+
+// decodedInPlace are the messages on the path of every task, which Mobula decodes without copying their strings and bytes.
+var decodedInPlace = []string{"Block", "Execute", "RefArg", "Release", "ResolvedArg", "Result", "Submit", "Value"}
+
+var unsafeMethod = regexp.MustCompile(`(?ms)^func \(m \*(\w+)\) UnmarshalVTUnsafe\(dAtA \[\]byte\) error \{$.*?^\}$`)
+
+// shortenUnsafe makes the UnmarshalVTUnsafe of all other messages call UnmarshalVT. Those methods are public, so they must stay, and the
+// linker keeps them in every user's program.
+func shortenUnsafe(source string) string {
+	source = unsafeMethod.ReplaceAllStringFunc(source, func(method string) string {
+		if slices.Contains(decodedInPlace, unsafeMethod.FindStringSubmatch(method)[1]) {
+			return method
+		}
+		signature, _, _ := strings.Cut(method, "\n")
+		return signature + "\n\treturn m.UnmarshalVT(dAtA)\n}"
+	})
+	if !strings.Contains(source, "unsafe.") {
+		source = strings.Replace(source, "\tunsafe \"unsafe\"\n", "", 1)
+	}
+	return source
 }
