@@ -76,6 +76,11 @@ func (l *Machine) DriverGone(j *Job) {
 func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64) {
 	gone := j.EndError()
 	j.driverless = true
+	for _, a := range actors {
+		if a.StopsWithDriver() && a.state == Alive && len(a.inFlight) == 0 {
+			l.TerminateActor(a, gone, false, now) // Its process is not killed, so that the actor can clean up.
+		}
+	}
 	l.OwnerGone(actors, tasks, gone, now)
 }
 

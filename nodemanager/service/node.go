@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"runtime/debug"
 	"time"
 
@@ -189,12 +188,9 @@ func (n *Node) Close() error {
 		}
 	}
 	n.loop.dismiss()
-	if os.Getenv("GOCOVERDIR") != "" {
-		n.workers.awaitExits(open, coverageGrace)
-	} else if n.tracer.Enabled() {
-		n.workers.awaitExits(open, spanFlushGrace)
-	}
+	n.workers.awaitExits()
 	err := n.workers.closePool()
+	n.output.writeLate()
 	for _, s := range open {
 		s.conn.Fail(errShutdown)
 	}

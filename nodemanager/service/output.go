@@ -45,6 +45,7 @@ type unwrittenOutput struct {
 	texts   []string // oldest first
 	bytes   int      // the total length of texts
 	removed uint64   // the number of notices before texts[0]
+	late    bool     // the driver has left, and texts has only what the workers have printed since then
 }
 
 func (u *unwrittenOutput) add(text string) {
@@ -60,6 +61,13 @@ func (u *unwrittenOutput) removeThrough(count uint64) {
 		u.bytes -= len(u.texts[0])
 		u.texts[0], u.texts = "", u.texts[1:]
 	}
+}
+
+// takeAll removes and returns all notices. It is called when the driver has left.
+func (u *unwrittenOutput) takeAll() string {
+	text := strings.Join(u.texts, "")
+	u.texts, u.bytes, u.late = nil, 0, true
+	return text
 }
 
 // logBuffer collects the lines that have not been sent yet.
@@ -112,8 +120,11 @@ func (wo *workerOutput) flush() { wo.loop.locked(wo.deliver) }
 // deliver sends the collected lines to the drivers that want them.
 func (wo *workerOutput) deliver() {
 	wo.take(func(driver *session, notice *mobulav1.Notice) {
-		wo.loop.send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
-		if wo.writesFor(driver) {
+		kept := wo.writesFor(driver)
+		if !kept || !wo.unwritten.late {
+			wo.loop.send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
+		}
+		if kept {
 			wo.unwritten.add(wire.NoticeText(notice))
 		}
 	})
@@ -181,20 +192,32 @@ func (wo *workerOutput) sendFinal(s *session) {
 	for _, wid := range workers {
 		wo.workers.flushOutput(wid)
 	}
-	if s.goodbye {
-		wo.flush()
-		late := time.AfterFunc(finalOutputTimeout, func() { s.conn.Fail(errFinalOutput) })
-		_ = s.conn.Flush() // The driver is exiting, so there is nobody to report an error to.
-		late.Stop()
-		return
-	}
 	var text string
 	wo.loop.locked(func() {
 		wo.deliver()
 		if wo.writesFor(s) {
-			text = strings.Join(wo.unwritten.texts, "")
+			text = wo.unwritten.takeAll()
 		}
 	})
+	if s.goodbye {
+		late := time.AfterFunc(finalOutputTimeout, func() { s.conn.Fail(errFinalOutput) })
+		_ = s.conn.Flush() // The driver is exiting, so there is nobody to report an error to.
+		late.Stop()
+	} else if text != "" {
+		_, _ = io.WriteString(wo.cfg.FinalOutput, text) // There is nobody to report an error to.
+	}
+}
+
+// writeLate writes to Config.FinalOutput what the workers have printed since the driver that owns the node left, such as the errors of their
+// clean-up. The caller must not hold the lock.
+func (wo *workerOutput) writeLate() {
+	var text string
+	wo.loop.lock()
+	if wo.unwritten.late {
+		wo.deliver()
+		text = wo.unwritten.takeAll()
+	}
+	wo.loop.unlock()
 	if text != "" {
 		_, _ = io.WriteString(wo.cfg.FinalOutput, text) // There is nobody to report an error to.
 	}

@@ -13,9 +13,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// workerStopGrace is how long a worker may take to exit after it has been asked to.
-const workerStopGrace = 2 * time.Second
-
 // worker is one worker process, from the decision to start it until its exit has been handled.
 type worker struct {
 	lifecycle.Executor
@@ -30,6 +27,7 @@ type worker struct {
 	gpus          []uint32 // the value of Execute.gpus for its tasks and its constructor
 	isolated      bool
 	reportsStarts bool // it honours Execute.report_start
+	cleansUp      bool // see Hello.cleans_up
 	language      mobulav1.Language
 	revoking      map[uint32]*scheduler.Lane // the lanes for which a Revoke is unanswered
 	refused       bool                       // its session was refused; startErrors has the reason
@@ -69,7 +67,7 @@ func (w *worker) onProcessStarted(p process) {
 
 // onSessionOpened makes the worker ready.
 func (w *worker) onSessionOpened(s *session, h *mobulav1.Hello) {
-	w.session, w.ready, w.reportsStarts = s, true, h.GetReportsStarts()
+	w.session, w.ready, w.reportsStarts, w.cleansUp = s, true, h.GetReportsStarts(), h.GetCleansUp()
 }
 
 // onSessionClosed separates the worker from its session, which has closed with err.

@@ -36,7 +36,7 @@ type workerTable struct {
 	byID        map[id.Worker]*worker
 	exits       []workerExit                    // recently exited workers for listings, the newest last
 	startErrors map[id.Job]*mobulav1.ErrorValue // why the last worker of each job failed to start
-	allGone     chan struct{}                   // closed when the last worker has exited; nil unless awaitExits waits
+	awaited     map[id.Worker]chan struct{}     // each is closed when its worker has exited; nil unless awaitExits waits
 }
 
 // environmentSetup sets up a job's own runtime environment before the job's first task.
@@ -158,7 +158,7 @@ func (wt *workerTable) retireOrphans() {
 	}
 }
 
-// stop asks an idle worker to exit, and kills it after workerStopGrace.
+// stop asks an idle worker to exit, and kills it after its grace period.
 func (wt *workerTable) stop(sw *scheduler.Worker) {
 	w, _ := sw.Record.(*worker)
 	if w == nil {
@@ -172,7 +172,7 @@ func (wt *workerTable) stop(sw *scheduler.Worker) {
 	if w.job.Ended() {
 		cause = workerpool.CauseJob
 	}
-	if err := wt.pool.Stop(w.id, workerStopGrace, cause); err != nil && !errors.Is(err, workerpool.ErrNotRunning) {
+	if err := wt.pool.Stop(w.id, w.stopGrace(), cause); err != nil && !errors.Is(err, workerpool.ErrNotRunning) {
 		wt.log.Error("worker could not be stopped", "pid", w.process.PID(), "error", err)
 	}
 }
@@ -180,9 +180,8 @@ func (wt *workerTable) stop(sw *scheduler.Worker) {
 // remove takes a worker whose process has exited out of the table, and remembers its exit for listings.
 func (wt *workerTable) remove(w *worker, exit workerpool.ExitReason) {
 	delete(wt.byID, w.id)
-	if wt.allGone != nil && len(wt.byID) == 0 {
-		close(wt.allGone)
-		wt.allGone = nil
+	if gone := wt.awaited[w.id]; gone != nil {
+		close(gone)
 	}
 	if !w.job.transient() || !w.job.Ended() { // A worker that has exited before its job is an event for the operator.
 		wt.exits = appendBounded(wt.exits, workerExit{worker: w, reason: exit})
@@ -297,7 +296,7 @@ func (wt *workerTable) killSoon(w *worker) {
 		if wt.loop.closing() || wt.byID[w.id] != w {
 			return
 		}
-		if err := wt.pool.Stop(w.id, workerStopGrace, workerpoolCause(w)); err != nil && !errors.Is(err, workerpool.ErrNotRunning) {
+		if err := wt.pool.Stop(w.id, w.stopGrace(), workerpoolCause(w)); err != nil && !errors.Is(err, workerpool.ErrNotRunning) {
 			wt.log.Error("worker without a session could not be stopped", "pid", w.pid(), "error", err)
 		}
 	})
@@ -335,35 +334,6 @@ func (wt *workerTable) oomError(w *worker, exit workerpool.ExitReason) *mobulav1
 type workerExit struct {
 	worker *worker
 	reason workerpool.ExitReason
-}
-
-// spanFlushGrace is how long workers may take to export their spans when the node closes.
-const spanFlushGrace = time.Second
-
-// coverageGrace replaces spanFlushGrace if Go workers write coverage data when they exit.
-const coverageGrace = 5 * time.Second
-
-// awaitExits asks all workers to exit, and waits for them for at most grace. A worker that is killed exports no spans and writes no
-// coverage data. The caller must not hold the lock.
-func (wt *workerTable) awaitExits(open []*session, grace time.Duration) {
-	gone := make(chan struct{})
-	wt.loop.lock()
-	if len(wt.byID) > 0 {
-		wt.allGone = gone
-	} else {
-		close(gone)
-	}
-	wt.loop.unlock()
-	exit := &mobulav1.Exit{Reason: "the node is shutting down"}
-	for _, s := range open {
-		if s.worker != nil && s.worker.urgent.send(s.conn, s.worker.process, mobulav1.FrameKind_FRAME_KIND_EXIT, exit) == nil {
-			s.conn.TryFlush()
-		}
-	}
-	select {
-	case <-gone:
-	case <-time.After(grace):
-	}
 }
 
 // ended reports whether the worker has exited. Listings also wrap running workers in a workerExit.

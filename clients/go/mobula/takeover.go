@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/signal"
 	"runtime"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
@@ -94,11 +97,14 @@ func runWorker(child *takeover.Child) error {
 		defer l.Close() //nolint:errcheck // It only stops Serve.
 		go stacks.Serve(l, w.Stacks)
 	}
+	terminate := make(chan os.Signal, 1)
+	signal.Notify(terminate, syscall.SIGTERM)
 	var metrics *usermetrics.Report
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{
 			Build: Version(), Role: mobulav1.Role_ROLE_WORKER, Secret: child.Secret[:], Language: mobulav1.Language_LANGUAGE_GO,
 			LanguageVersion: runtime.Version(), Program: os.Args[0], Functions: core.Infos(), WorkerId: child.Worker[:], UsesPermits: true,
+			CleansUp: true,
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {
@@ -112,12 +118,37 @@ func runWorker(child *takeover.Child) error {
 	if err != nil {
 		return fmt.Errorf("worker: %w", err)
 	}
+	terminated := false
 	select {
 	case <-s.Done():
 	case <-w.Exiting():
+	case <-terminate:
+		terminated = true
+	}
+	if terminated || askedToExit(w) { // Otherwise the node is lost, and another node may already run the actors.
+		w.Shutdown()
 	}
 	metrics.Close()
-	end, cancel := context.WithTimeout(ctx, closeTimeout)
+	end, cancel := context.WithTimeout(ctx, spanTimeout)
 	defer cancel()
-	return tracer.Close(end)
+	err = tracer.Close(end)
+	if terminated && !askedToExit(w) && !gotest.Covered() { // The node reports the signal as the reason for the exit.
+		signal.Reset(syscall.SIGTERM)
+		if syscall.Kill(os.Getpid(), syscall.SIGTERM) == nil {
+			<-time.After(time.Second)
+		}
+	}
+	return err
+}
+
+// spanTimeout is how long a worker that exits waits for the export of its spans.
+const spanTimeout = 2 * time.Second
+
+func askedToExit(w *worker.Worker) bool {
+	select {
+	case <-w.Exiting():
+		return true
+	default:
+		return false
+	}
 }

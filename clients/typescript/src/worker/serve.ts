@@ -28,6 +28,7 @@ export async function serveNode(role: Role, finder: Finder): Promise<void> {
     usesPermits: true,
     reportsStarts: true,
     resultCreditBytes: BigInt(RESULT_WINDOW),
+    cleansUp: true,
   };
   const early: Parameters<Worker["take"]>[] = [];
   let worker: Worker | undefined;

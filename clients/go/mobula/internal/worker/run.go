@@ -79,10 +79,14 @@ func (w *Worker) finish(c *call, o *outcome) {
 	w.leaving = w.leaving || done.ExitWorker
 	delete(w.calls, m.GetHandle())
 	w.ended(c)
+	silent := w.silent
 	more := len(c.lane.queue) > 0 && !c.lane.queue[0].frame.GetNeedsPermit() // such a call writes the outcome itself
 	w.mu.Unlock()
 	if c.cancel != nil {
 		c.cancel(core.ErrReturned)
+	}
+	if silent {
+		return
 	}
 	if err := w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_DONE, done); err != nil {
 		w.tooLarge(c, done, err)
@@ -245,6 +249,7 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 
 // construct creates an actor.
 func (w *Worker) construct(ctx context.Context, c *call, in *core.Args, out *core.Results) error {
+	w.awaitPredecessor(ctx, c.task.Actor)
 	state, err := c.tmpl.f.Constructor(ctx, in)
 	if err != nil {
 		if in.Err() == nil {

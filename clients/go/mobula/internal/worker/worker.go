@@ -10,7 +10,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"os"
 	"sync"
 	"time"
 
@@ -30,6 +29,7 @@ type Worker struct {
 	templates      map[uint32]*template
 	lanes          map[uint32]*lane
 	actors         map[id.Actor]*actor
+	closing        map[id.Actor]*closure // the actors whose Close has not returned
 	calls          map[uint64]*call
 	busy           calls // running calls that hold their CPUs
 	substitutes    calls // running calls that have released their CPUs for anonymous gets; see block.go
@@ -38,6 +38,7 @@ type Worker struct {
 	warned         bool  // the warning about anonymous gets was printed
 	tick           int64 // counts the checks for long waits; see longwait.go
 	leaving        bool  // the worker has told the node that it starts no more calls
+	silent         bool  // the worker is shutting down, and sends no more outcomes
 	ticking        bool  // another check is scheduled
 
 	itemsUsed, itemsGranted uint64        // bytes of stream items
@@ -98,7 +99,7 @@ type call struct {
 func New() *Worker {
 	return &Worker{
 		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
-		calls: make(map[uint64]*call), exit: make(chan struct{}),
+		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}),
 	}
 }
 
@@ -254,46 +255,6 @@ func (w *Worker) runLane(l *lane) {
 
 // flush sends the appended outcomes. It ignores errors, because a failed connection stops the process anyway.
 func (w *Worker) flush() { _ = w.rt.Session.Flush() }
-
-// dropActor forgets an actor, and closes it if it has a Close method.
-func (w *Worker) dropActor(aid id.Actor) {
-	gone := &cancelled{reason: fmt.Sprintf("actor %v has ended", aid)}
-	w.mu.Lock()
-	a := w.actors[aid]
-	delete(w.actors, aid)
-	if a != nil {
-		delete(w.lanes, a.lane) // the node may use the number again while calls of the actor still run
-	}
-	var cancels []context.CancelCauseFunc
-	for _, c := range w.calls {
-		if string(c.frame.GetActorId()) != string(aid[:]) {
-			continue
-		}
-		c.stopped = gone
-		if c.cancel != nil {
-			cancels = append(cancels, c.cancel)
-		}
-	}
-	w.mu.Unlock()
-	for _, cancel := range cancels {
-		cancel(gone)
-	}
-	if a == nil {
-		return
-	}
-	if c, ok := a.state.(interface{ Close() error }); ok {
-		go func() {
-			defer func() {
-				if v := recover(); v != nil {
-					fmt.Fprintf(os.Stderr, "mobula: Close of actor %v panicked: %v\n", aid, v)
-				}
-			}()
-			if err := c.Close(); err != nil {
-				fmt.Fprintf(os.Stderr, "mobula: Close of actor %v: %v\n", aid, err)
-			}
-		}()
-	}
-}
 
 // cancel cancels the context of a running call. A call that has not started runs with a cancelled context.
 func (w *Worker) cancel(handle uint64, reason string) {
