@@ -19,7 +19,8 @@ import (
 const (
 	// envThreads limits the threads of numerical libraries. Without it, they start one thread per core in every worker.
 	envThreads = "OMP_NUM_THREADS"
-	// envOwnThreads tells a worker that the node has set envThreads, and not the user. The worker then adjusts it to the CPUs of each task.
+	// envOwnThreads tells a worker that the node has set envThreads or GOMAXPROCS, and not the user. The worker then adjusts it to the CPUs of
+	// each task.
 	envOwnThreads = "MOBULA_OWN_THREADS"
 	// envPreload names the large packages that a Python driver uses. Only zygotes get it.
 	envPreload = "MOBULA_PRELOAD"
@@ -82,20 +83,20 @@ func (wt *workerTable) programSpec(j *job, env string, isolated bool) workerpool
 }
 
 // workerEnv returns the variables that a worker gets in addition to those that it inherits. A shared Go worker uses all of the node's CPUs. An
-// isolated one uses one CPU, as most tasks do.
+// isolated one starts with one CPU, which most tasks use.
 func (wt *workerTable) workerEnv(j *job, isolated bool, env string) map[string]string {
 	vars := make(map[string]string)
-	if workerLanguage(j, env) == mobulav1.Language_LANGUAGE_GO {
-		vars["GOMAXPROCS"] = strconv.Itoa(wt.cpus)
-		if isolated {
-			vars["GOMAXPROCS"] = "1"
-		}
-	}
 	maps.Copy(vars, j.workers.env)
 	maps.Copy(vars, j.workers.envs[env])
 	r := j.runtimeOf(env)
 	r.setVariables(vars)
 	splitRuntimeEnv(vars)
+	if _, set := vars["GOMAXPROCS"]; !set && workerLanguage(j, env) == mobulav1.Language_LANGUAGE_GO {
+		vars["GOMAXPROCS"] = strconv.Itoa(wt.cpus)
+		if isolated {
+			vars["GOMAXPROCS"], vars[envOwnThreads] = "1", "1"
+		}
+	}
 	if _, set := vars[envThreads]; !set && os.Getenv(envThreads) == "" && workerLanguage(j, env) == mobulav1.Language_LANGUAGE_PYTHON {
 		vars[envThreads], vars[envOwnThreads] = "1", "1"
 	}

@@ -171,6 +171,10 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		o.err = fmt.Errorf("%s has %d results, and the call wants %d: give it num_returns=%d", f.Name, f.Returns, want, f.Returns)
 		return
 	}
+	if w.threads != nil && f.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		w.threads.begin(c.frame)
+		defer w.threads.end()
+	}
 	ctx, span, err := w.context(c)
 	if err != nil {
 		o.err = err

@@ -24,6 +24,7 @@ type Worker struct {
 	rt     *core.Runtime
 	gpus   gpus
 	permit permit
+	threads *threads // nil in a shared worker, and if the user has set GOMAXPROCS
 
 	mu             sync.Mutex // guards the fields below
 	templates      map[uint32]*template
@@ -99,7 +100,7 @@ type call struct {
 func New() *Worker {
 	return &Worker{
 		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
-		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}),
+		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}), threads: newThreads(),
 	}
 }
 
