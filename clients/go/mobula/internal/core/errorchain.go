@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -29,8 +30,16 @@ func links(err error, v *mobulav1.ErrorValue) bool {
 		}
 		return quote(value, v)
 	}
+	s := statusOf(err)
+	if s != nil && reflect.TypeOf(err) == reflect.TypeOf(s.Err()) {
+		v.Chain = append(v.Chain, statusLink(s))
+		return true
+	}
 	l := link(err)
 	v.Chain = append(v.Chain, l)
+	if s != nil && links(s.Err(), v) { // gRPC looks for a method, which an error whose type is not registered loses.
+		l.Causes++
+	}
 	for _, cause := range causesOf(err) {
 		if links(cause, v) {
 			l.Causes++
@@ -99,14 +108,16 @@ func link(err error) *mobulav1.ErrorLink {
 	if l.TypePath = typePath(t); l.TypePath == "" || t.Kind() == reflect.Pointer && reflect.ValueOf(err).IsNil() {
 		return l
 	}
-	l.Place = place(err)
+	l.Place, l.Matches = place(err), sentinelsOf(err)
+	if e, ok := err.(interface{ Timeout() bool }); ok {
+		l.Timeout = e.Timeout()
+	}
 	var e codec.Encoder
 	e.ExportedOnly(true)
 	if unnamed[t] || encodeFields(&e, err) != nil {
 		return l // its text crosses, its fields do not
 	}
-	f := e.Finish()
-	l.Payload = &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: f.Meta, Buffers: f.Buffers}
+	l.Payload = payloadOf(&e)
 	return l
 }
 
@@ -170,6 +181,9 @@ func remake(chain []*mobulav1.ErrorLink) (rest []*mobulav1.ErrorLink, err error)
 			causes = append(causes, cause)
 		}
 	}
+	if err := remakeStatus(l); err != nil {
+		return chain, err
+	}
 	r, known := registeredAs(l.GetRegistered())
 	switch {
 	case r.sentinel != nil:
@@ -179,14 +193,32 @@ func remake(chain []*mobulav1.ErrorLink) (rest []*mobulav1.ErrorLink, err error)
 			if whole && l.GetPlace() == 0 {
 				return chain, err
 			}
-			return chain, &encodedError{link: l, causes: append([]error{err}, causes...)}
+			return chain, encoded(l, append([]error{err}, causes...))
 		}
 	}
 	if l.GetTypePath() == "" && len(causes) == 0 {
 		return chain, nil
 	}
-	return chain, &encodedError{link: l, causes: causes}
+	return chain, encoded(l, causes)
 }
+
+// encoded returns the error for a link whose type is not known yet.
+func encoded(l *mobulav1.ErrorLink, causes []error) error {
+	e := &encodedError{link: l, causes: causes}
+	if l.GetTimeout() {
+		return encodedTimeout{e}
+	}
+	return e
+}
+
+// encodedTimeout is an encodedError that was a timeout. It is a net.Error, and errors such as net.OpError ask their cause whether it is one.
+type encodedTimeout struct{ *encodedError }
+
+// Timeout implements net.Error.
+func (encodedTimeout) Timeout() bool { return true }
+
+// Temporary implements net.Error.
+func (encodedTimeout) Temporary() bool { return true }
 
 // encodedError is an error from another process whose type this program may know. errors.Is and errors.As decode it through its methods.
 type encodedError struct {
@@ -200,8 +232,11 @@ func (r *encodedError) Error() string { return r.link.GetMessage() }
 // Unwrap returns the causes.
 func (r *encodedError) Unwrap() []error { return r.causes }
 
-// Is reports whether target is the package-level error that this one was, or an equal value.
+// Is reports whether target is the package-level error that this one was, an equal value, or a sentinel that this one's own method Is accepted.
 func (r *encodedError) Is(target error) bool {
+	if name, isType := registered(target); !isType && slices.Contains(r.link.GetMatches(), name) {
+		return true
+	}
 	t := reflect.TypeOf(target)
 	if r.link.GetTypePath() == "" || typePath(t) != r.link.GetTypePath() {
 		return false

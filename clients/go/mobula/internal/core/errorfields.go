@@ -32,7 +32,20 @@ func encodeFields(e *codec.Encoder, err error) error {
 	if !ok {
 		return errNoWireType
 	}
-	return codec.Encode[any](e, reflect.NewAt(wireType, v.UnsafePointer()).Elem().Interface())
+	return codec.Encode[any](e, addParts(reflect.NewAt(wireType, v.UnsafePointer()).Elem()).Interface())
+}
+
+// payloadOf returns the content of an encoder as the payload of a link.
+func payloadOf(e *codec.Encoder) *mobulav1.Value {
+	f := e.Finish()
+	return &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: f.Meta, Buffers: f.Buffers}
+}
+
+// decodePayload decodes the payload of a link into a pointer, and reports whether it fits.
+func decodePayload(payload *mobulav1.Value, into any) bool {
+	var d codec.Decoder
+	d.Reset(codec.Encoded{Meta: payload.GetMeta(), Buffers: payload.GetBuffers()}, codec.Options{})
+	return codec.DecodeInto(&d, into) == nil
 }
 
 // decodeFields builds an error of type t. The error is nil if its fields were not sent or do not fit the type. Fields that held one of the causes hold it
@@ -50,10 +63,14 @@ func decodeFields(t reflect.Type, payload *mobulav1.Value, causes []error) (whol
 		return false, nil
 	}
 	v := reflect.New(wireType)
-	var d codec.Decoder
-	d.Reset(codec.Encoded{Meta: payload.GetMeta(), Buffers: payload.GetBuffers()}, codec.Options{})
-	if wrong := codec.DecodeInto(&d, v.Interface()); wrong != nil {
-		return false, nil //nolint:nilerr // this program's type of that name is different, so only the text is kept
+	if len(partsOf(v.Elem())) == 0 {
+		ok = decodePayload(payload, v.Interface())
+	} else {
+		both := withParts(wireType)
+		v, ok = both.Field(0).Addr(), decodePayload(payload, both.Addr().Interface()) && takeParts(both)
+	}
+	if !ok {
+		return false, nil // this program's type of that name is different, so only the text is kept
 	}
 	whole = restore(v.Elem(), causes)
 	value := reflect.NewAt(elem, v.UnsafePointer())
@@ -140,7 +157,7 @@ func (w *wireTypes) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
 		elem, ok := w.of(t.Elem(), false)
 		return t, ok && elem == t.Elem() // a map with a different element type has a different layout
 	case reflect.Struct:
-		return w.structure(t)
+		return w.structure(t, outermost)
 	case reflect.Func, reflect.Chan, reflect.UnsafePointer, reflect.Invalid:
 		return nil, false
 	default:
@@ -149,7 +166,7 @@ func (w *wireTypes) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
 }
 
 // structure builds the wire type of a struct.
-func (w *wireTypes) structure(t reflect.Type) (reflect.Type, bool) {
+func (w *wireTypes) structure(t reflect.Type, outermost bool) (reflect.Type, bool) {
 	if slices.Contains(w.within, t) {
 		return nil, false
 	}
@@ -163,6 +180,9 @@ func (w *wireTypes) structure(t reflect.Type) (reflect.Type, bool) {
 		}
 		if f.Name == "_" || f.Type.PkgPath() == "sync" { // a lock is not part of an error's content
 			wireType.Tag = `mobula:"-"`
+		}
+		if _, isPart := partCodecs[f.Type]; isPart && outermost && wireType.Tag.Get("mobula") != "-" {
+			wireType.Tag = partTag
 		}
 		if wireType.Tag.Get("mobula") != "-" {
 			var ok bool

@@ -2,13 +2,17 @@ package core
 
 import (
 	"context"
+	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net"
+	"net/url"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -43,6 +47,7 @@ func standardErrors() *errorRegistry {
 		"fs.ErrNotExist": fs.ErrNotExist, "fs.ErrExist": fs.ErrExist, "fs.ErrPermission": fs.ErrPermission, "fs.ErrInvalid": fs.ErrInvalid,
 		"fs.ErrClosed": fs.ErrClosed, "os.ErrDeadlineExceeded": os.ErrDeadlineExceeded, "os.ErrProcessDone": os.ErrProcessDone,
 		"net.ErrClosed": net.ErrClosed, "strconv.ErrRange": strconv.ErrRange, "strconv.ErrSyntax": strconv.ErrSyntax,
+		"csv.ErrFieldCount": csv.ErrFieldCount, // csv.ParseError compares its cause with ==
 	} {
 		r.byName[name] = registeredError{sentinel: err, standard: true}
 		r.sentinels[err] = name
@@ -50,6 +55,7 @@ func standardErrors() *errorRegistry {
 	for _, t := range []reflect.Type{
 		reflect.TypeFor[syscall.Errno](), reflect.TypeFor[*fs.PathError](), reflect.TypeFor[*os.LinkError](), reflect.TypeFor[*os.SyscallError](),
 		reflect.TypeFor[*strconv.NumError](), reflect.TypeFor[*net.DNSError](),
+		reflect.TypeFor[*net.OpError](), reflect.TypeFor[*net.AddrError](), reflect.TypeFor[*url.Error](), // errors.As finds these as a net.Error too
 	} {
 		name := t.String() // "*fs.PathError"
 		r.byName[name] = registeredError{typ: t, standard: true}
@@ -109,4 +115,22 @@ func registeredAs(name string) (registeredError, bool) {
 	defer errorTypes.mu.RUnlock()
 	r, ok := errorTypes.byName[name]
 	return r, ok
+}
+
+// sentinelsOf returns the names of the registered sentinels that an error's own method Is accepts.
+func sentinelsOf(err error) (names []string) {
+	e, ok := err.(interface{ Is(error) bool })
+	if !ok {
+		return nil
+	}
+	errorTypes.mu.RLock()
+	sentinels := maps.Clone(errorTypes.sentinels)
+	errorTypes.mu.RUnlock()
+	for sentinel, name := range sentinels {
+		if e.Is(sentinel) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
