@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// NoticeText is a notice as people read it: each line with where it comes from.
+// NoticeText is a notice as people read it: each line with where it comes from. A JSON object gets no such prefix, so that programs can read it.
 func NoticeText(n *mobulav1.Notice) string {
 	prefix := "mobula: "
 	if n.GetKind() != mobulav1.Notice_KIND_WARNING {
@@ -16,7 +17,9 @@ func NoticeText(n *mobulav1.Notice) string {
 	}
 	var b strings.Builder
 	for _, line := range n.GetLines() {
-		b.WriteString(prefix)
+		if !strings.HasPrefix(line, `{"`) || !json.Valid([]byte(line)) {
+			b.WriteString(prefix)
+		}
 		b.WriteString(line)
 		b.WriteByte('\n')
 	}

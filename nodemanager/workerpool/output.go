@@ -3,6 +3,7 @@ package workerpool
 import (
 	"bytes"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -246,7 +247,7 @@ func (c *capture) line(b []byte, cut int64, now time.Time) {
 	}
 	size := int64(len(b)) + cut
 	if cut > 0 {
-		b = fmt.Appendf(wholeRunes(b), " … [%d bytes cut]", cut) // b is c.partial, whose memory is ours.
+		b = shortened(b, cut)
 	}
 	c.tail.add(b)
 	if c.notice(now) && c.bucket.take(size+lineCost, now) {
@@ -258,6 +259,17 @@ func (c *capture) line(b []byte, cut int64, now time.Time) {
 	}
 	c.droppedLines++
 	c.droppedBytes += size + 1
+}
+
+// shortened marks the start of a line that was too long, and may reuse its memory. The start of a JSON object is wrapped in another object,
+// so that the output stays valid JSON.
+func shortened(start []byte, cut int64) []byte {
+	if !bytes.HasPrefix(start, []byte(`{"`)) {
+		return fmt.Appendf(wholeRunes(start), " … [%d bytes cut]", cut)
+	}
+	kept := wholeRunes(start[:len(start)/8]) // A byte takes up to six in a JSON string.
+	quoted, _ := json.Marshal(string(kept))   //nolint:errchkjson // Every string can be encoded.
+	return fmt.Appendf(nil, `{"level":"WARN","msg":"mobula: a JSON line was too long","bytes":%d,"start":%s}`, int64(len(start))+cut, quoted)
 }
 
 // wholeRunes removes an incomplete UTF-8 character from the end of a truncated line.
