@@ -1,0 +1,86 @@
+package mobula
+
+import (
+	"context"
+	"fmt"
+	"iter"
+)
+
+// Result is the outcome of the call for one input of Map.
+type Result[In, Out any] struct {
+	// Input is the input.
+	Input In
+	// Value is the call's result if Err is nil.
+	Value Out
+	// Err is an *Error if the call has failed.
+	Err error
+}
+
+// Map makes a call for each input, and yields each input with its value or error, in the order in which the calls finish. call is usually
+// a generated stub such as ResizeRemote, and gets the options. For a function that does not have exactly one parameter, pass a closure.
+//
+// At most limit inputs have been read and not yet yielded, so inputs may be endless. Map reads them on the goroutine of the loop, and yields
+// nothing while it waits for the next one. It panics if limit is less than 1.
+//
+// A call that fails does not stop the others. If the loop is left, the unfinished calls are cancelled. If ctx is done, Map yields that error
+// for the unfinished calls, and stops. So every input has been processed if the loop has seen no error.
+func Map[In, Out any](ctx context.Context, inputs iter.Seq[In], limit int, call func(context.Context, In, ...Option) Ref[Out], options ...Option,
+) iter.Seq[Result[In, Out]] {
+	if limit < 1 {
+		panic(fmt.Sprintf("mobula: the limit of Map is %d, and must be at least 1", limit))
+	}
+	return func(yield func(Result[In, Out]) bool) {
+		r := mapRun[In, Out]{yield: yield}
+		defer r.cancel()
+		for input := range inputs {
+			if err := ctx.Err(); err != nil {
+				r.inputs, r.refs = append(r.inputs, input), append(r.refs, RefOf[Out](nil, err))
+				break
+			}
+			r.inputs, r.refs = append(r.inputs, input), append(r.refs, call(ctx, input, options...))
+			if (len(r.refs) == limit || r.refs[0].Ready()) && !r.advance(ctx) {
+				return
+			}
+		}
+		for len(r.refs) > 0 && r.advance(ctx) {
+		}
+	}
+}
+
+// mapRun is the state of one loop over Map.
+type mapRun[In, Out any] struct {
+	yield func(Result[In, Out]) bool
+	// The calls whose results have not been yielded.
+	inputs []In
+	refs   []Ref[Out]
+}
+
+// advance waits until a call has finished, and yields all that have. It reports whether the loop continues.
+func (r *mapRun[In, Out]) advance(ctx context.Context) bool {
+	ready, _, _ := Wait(ctx, r.refs, 1, 0) // If no ref is ready, ctx is done or the session is closed. Get then reports that.
+	kept := 0
+	for i, ref := range r.refs {
+		if !ref.Ready() && (len(ready) > 0 || i > 0) {
+			r.inputs[kept], r.refs[kept] = r.inputs[i], ref
+			kept++
+			continue
+		}
+		value, err := ref.Get(ctx)
+		if !r.yield(Result[In, Out]{Input: r.inputs[i], Value: value, Err: err}) {
+			return false
+		}
+	}
+	clear(r.inputs[kept:])
+	clear(r.refs[kept:])
+	r.inputs, r.refs = r.inputs[:kept], r.refs[:kept]
+	return true
+}
+
+// cancel cancels the unfinished calls.
+func (r *mapRun[In, Out]) cancel() {
+	for _, ref := range r.refs {
+		if !ref.Ready() {
+			_ = Cancel(ref) // It fails only if the ref is empty, or if the session has closed.
+		}
+	}
+}
