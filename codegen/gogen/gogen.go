@@ -38,8 +38,11 @@ type Config struct {
 func File(m *model.Package, cfg Config) ([]byte, error) {
 	f := newFile(m, cfg)
 	f.stubs()
-	f.registration()
-	f.guards()
+	f.setups()
+	if len(m.Functions)+len(m.Actors) > 0 {
+		f.registration()
+		f.guards()
+	}
 	if cfg.Schema != "" {
 		f.p("")
 		f.say("init registers the package's schema, which a cluster keeps with the job and compares with the stubs of callers in other languages.")

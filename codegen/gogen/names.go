@@ -54,6 +54,9 @@ func reserved(m *model.Package, scope map[string]bool) names {
 			n[p.Name] = true
 		}
 	}
+	for _, s := range m.Setups {
+		n[s.Option()], n["config"] = true, true
+	}
 	for _, fn := range m.Functions {
 		each(fn)
 	}

@@ -25,6 +25,8 @@ type Package struct {
 	Functions []*Function
 	// Actors are the types whose values live in a process of the cluster.
 	Actors []*Actor
+	// Setups are the functions that set workers up, in the order of the source, in which they run.
+	Setups []*Setup
 	// Types has the definition of every declared type that a signature reaches, by Type.ID.
 	Types Types
 	// Doc is the doc comment of the package.

@@ -71,6 +71,7 @@ func (d *describer) describe() (*model.Package, string) {
 			m.Actors = append(m.Actors, a)
 		}
 	}
+	m.Setups = d.setups()
 	d.misplacedDirectives()
 	m.Doc, m.Errors = packageDoc(d.src.files), d.errors()
 	slices.SortFunc(m.Functions, func(a, b *model.Function) int { return strings.Compare(a.Name, b.Name) })
@@ -166,7 +167,7 @@ func (d *describer) sharedBuild() string {
 		actors[a.spec.Name.Name] = true
 		add(a.spec.Name, a.file)
 	}
-	for _, f := range d.src.marks.functions {
+	for _, f := range slices.Concat(d.src.marks.functions, d.src.marks.setups) {
 		add(f.decl.Name, f.file)
 	}
 	for _, f := range d.src.marks.methods {

@@ -24,7 +24,7 @@ const (
 	directiveInstantiate = "instantiate"
 )
 
-var directiveNames = []string{directiveActor, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote}
+var directiveNames = []string{directiveActor, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote, directiveSetup}
 
 // marks are the annotated declarations of a package and the declarations that may belong to them, in source order.
 type marks struct {
@@ -32,6 +32,8 @@ type marks struct {
 	actors    []*actorMark
 	// methods are all methods of the package, and constructors are all functions whose names start with New.
 	methods, constructors []*functionMark
+	// setups are the functions that set workers up.
+	setups []*functionMark
 	// errors are the errors that the package registers.
 	errors []errorMark
 }
@@ -203,8 +205,12 @@ func (sc *fileScan) function(decl *ast.FuncDecl) {
 	m := &functionMark{decl: decl, file: sc.file, directives: sc.directives(decl.Doc)}
 	marks := &sc.s.marks
 	if decl.Recv != nil {
-		sc.refuse(m, directiveActor, directiveRemote, directiveInstantiate)
+		sc.refuse(m, directiveActor, directiveRemote, directiveInstantiate, directiveSetup)
 		marks.methods = append(marks.methods, m)
+		return
+	}
+	if m.has(directiveSetup) {
+		sc.setup(m)
 		return
 	}
 	sc.refuse(m, directiveActor, directiveMethod)
@@ -259,7 +265,7 @@ func (sc *fileScan) types(decl *ast.GenDecl) {
 			doc = decl.Doc
 		}
 		m := &functionMark{directives: sc.directives(doc)}
-		sc.refuse(m, directiveRemote, directiveMethod, directiveLocal, directiveInstantiate)
+		sc.refuse(m, directiveRemote, directiveMethod, directiveLocal, directiveInstantiate, directiveSetup)
 		if m.has(directiveActor) {
 			sc.s.marks.actors = append(sc.s.marks.actors, &actorMark{spec: ts, doc: doc, file: sc.file, directive: m.directives[directiveActor][0]})
 		}
@@ -283,6 +289,7 @@ var directivePurposes = map[string]string{
 	directiveMethod:      "it gives options to a method of an actor",
 	directiveLocal:       "it keeps a method or a constructor of an actor from being remote",
 	directiveInstantiate: "it lists the types for which a generic remote function can be called",
+	directiveSetup:       "it makes a function run once in each worker",
 }
 
 // fixFor suggests a fix for a directive on the wrong kind of declaration.

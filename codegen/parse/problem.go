@@ -33,6 +33,7 @@ const (
 	MixedConstraints    Code = "MOB114"
 	InTestFile          Code = "MOB115"
 	BadArguments        Code = "MOB116"
+	NotASetup           Code = "MOB130"
 	CannotBeSent        Code = "MOB201"
 	Unresolved          Code = "MOB202"
 	MisplacedContext    Code = "MOB203"
@@ -61,7 +62,7 @@ func Codes() []Code {
 		SyntaxError, ImportCycle, NearMiss, UnknownDirective, MisplacedDirective,
 		Unexported, DuplicateDirective, UnknownOption, BadOptionValue, MisplacedOption,
 		RepeatedOption, NotAStruct, NotInstantiated, BadInstantiation, GenericNotSupported,
-		MixedConstraints, InTestFile, BadArguments, CannotBeSent, Unresolved,
+		MixedConstraints, InTestFile, BadArguments, NotASetup, CannotBeSent, Unresolved,
 		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream, NameTaken,
 		PredeclaredShadowed, FileNameTaken, OutsideModule, FileArgument, NoCrossLanguageName, NoSchema, ListFailed,
 		PackageMissing, NothingMatched, FileFailed, GeneratorBroken,

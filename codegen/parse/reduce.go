@@ -56,7 +56,7 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 	}
 	keep := map[*ast.FuncDecl]bool{}
 	if s != nil {
-		for _, list := range [][]*functionMark{s.marks.functions, s.marks.constructors} {
+		for _, list := range [][]*functionMark{s.marks.functions, s.marks.constructors, s.marks.setups} {
 			for _, m := range list {
 				keep[m.decl] = true
 			}

@@ -40,7 +40,7 @@ type source struct {
 
 // annotated reports whether anything in the package is remote.
 func (s *source) annotated() bool {
-	return len(s.marks.functions)+len(s.marks.actors) > 0
+	return len(s.marks.functions)+len(s.marks.actors)+len(s.marks.setups) > 0
 }
 
 // parseOwn parses the packages of the main module among those listed, and finds their directives.

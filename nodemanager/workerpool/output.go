@@ -268,7 +268,7 @@ func shortened(start []byte, cut int64) []byte {
 		return fmt.Appendf(wholeRunes(start), " … [%d bytes cut]", cut)
 	}
 	kept := wholeRunes(start[:len(start)/8]) // A byte takes up to six in a JSON string.
-	quoted, _ := json.Marshal(string(kept))   //nolint:errchkjson // Every string can be encoded.
+	quoted, _ := json.Marshal(string(kept))  //nolint:errchkjson // Every string can be encoded.
 	return fmt.Appendf(nil, `{"level":"WARN","msg":"mobula: a JSON line was too long","bytes":%d,"start":%s}`, int64(len(start))+cut, quoted)
 }
 

@@ -112,7 +112,7 @@ func (cn *connector) open(ctx context.Context, at int, previous []byte) (*core.C
 		defer c.closeRelay()
 		end, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
-		if err := errors.Join(rt.Session.Close(end, failure), closeNode(end), rt.Tracer.Close(end)); err != nil && !c.quiet {
+		if err := errors.Join(rt.Session.Close(end, failure), closeNode(end), rt.Tracer.Load().Close(end)); err != nil && !c.quiet {
 			core.Warn("end of session: " + err.Error())
 		}
 	}}, nil

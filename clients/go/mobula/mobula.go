@@ -58,6 +58,7 @@ type initConfig struct {
 	dashboard  dashboardconfig.Settings
 	announce   func(nodeDir string) string // returns how to log in to the dashboard; nil without an option of package dashboard
 
+	refused          error // why an option cannot be honoured
 	workerExecutable string
 	relay            *relay.Process // nil unless the address is that of a remote cluster
 }
@@ -67,6 +68,9 @@ func (c *initConfig) ChangeDashboard(change func(*dashboardconfig.Settings), ann
 	change(&c.dashboard)
 	c.announce = announce
 }
+
+// Refuse is how an option of package stub makes Init fail.
+func (c *initConfig) Refuse(err error) { c.refused = err }
 
 // ofNode names the options that only a node can honour that Init starts.
 func (c *initConfig) ofNode() []string {
@@ -198,6 +202,9 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 	for _, o := range options {
 		o(&c)
 	}
+	if c.refused != nil {
+		return ctx, func() {}, public(c.refused)
+	}
 	if rt := core.Default(); rt != nil && rt.Worker != nil {
 		return ctx, func() {}, public(errors.New("this process is a worker, which already has a session: do not call Init, and use the task's context or any other context"))
 	}
@@ -265,7 +272,8 @@ func connect(ctx context.Context, c *initConfig, cfg session.Config) (*core.Runt
 	if err != nil && !c.quiet {
 		core.Warn("tracing is off: " + err.Error())
 	}
-	rt := &core.Runtime{Session: s, Tracer: tracer, Metrics: usermetrics.Open(s.Welcome().GetAddress(), ""), AnyRef: anyRef}
+	rt := &core.Runtime{Session: s, Metrics: usermetrics.Open(s.Welcome().GetAddress(), ""), AnyRef: anyRef}
+	rt.Tracer.Store(tracer)
 	s.SetOwner(rt)
 	if p == nil {
 		return rt, closeNode, nil

@@ -88,18 +88,22 @@ func runWorker(child *takeover.Child) error {
 		return err
 	}
 	ctx := context.Background()
-	tracer, err := telemetry.Open(ctx, telemetry.Config{Role: "worker", UseGlobal: true, InstallGlobal: true, NodeID: child.Node, JobID: child.Job, WorkerID: child.Worker})
-	if err != nil {
-		core.Warn("tracing is off: " + err.Error())
-	}
-	w := worker.New()
+	w, rt := worker.New(), &core.Runtime{AnyRef: anyRef}
+	w.WhenSetUp(func() {
+		tracer, err := telemetry.Open(ctx, telemetry.Config{
+			Role: "worker", UseGlobal: true, InstallGlobal: true, NodeID: child.Node, JobID: child.Job, WorkerID: child.Worker,
+		})
+		if err != nil {
+			core.Warn("tracing is off: " + err.Error())
+		}
+		rt.Tracer.Store(tracer)
+	})
 	if l, err := stacks.Listen(ctx, child.Worker); err == nil { // Otherwise the node reports that the worker gives no stacks.
 		defer l.Close() //nolint:errcheck // It only stops Serve.
 		go stacks.Serve(l, w.Stacks)
 	}
 	terminate := make(chan os.Signal, 1)
 	signal.Notify(terminate, syscall.SIGTERM)
-	var metrics *usermetrics.Report
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{
 			Build: Version(), Role: mobulav1.Role_ROLE_WORKER, Secret: child.Secret[:], Language: mobulav1.Language_LANGUAGE_GO,
@@ -108,8 +112,7 @@ func runWorker(child *takeover.Child) error {
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {
-			metrics = usermetrics.Open(s.Welcome().GetAddress(), child.Worker.String())
-			rt := &core.Runtime{Session: s, Tracer: tracer, Worker: w, Metrics: metrics, AnyRef: anyRef}
+			rt.Session, rt.Worker, rt.Metrics = s, w, usermetrics.Open(s.Welcome().GetAddress(), child.Worker.String())
 			s.SetOwner(rt)
 			w.Attach(rt)
 			core.Enter(rt)
@@ -128,10 +131,10 @@ func runWorker(child *takeover.Child) error {
 	if terminated || askedToExit(w) { // Otherwise the node is lost, and another node may already run the actors.
 		w.Shutdown()
 	}
-	metrics.Close()
+	rt.Metrics.Close()
 	end, cancel := context.WithTimeout(ctx, spanTimeout)
 	defer cancel()
-	err = tracer.Close(end)
+	err = rt.Tracer.Load().Close(end)
 	if terminated && !askedToExit(w) && !gotest.Covered() { // The node reports the signal as the reason for the exit.
 		signal.Reset(syscall.SIGTERM)
 		if syscall.Kill(os.Getpid(), syscall.SIGTERM) == nil {

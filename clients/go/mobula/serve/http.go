@@ -37,7 +37,7 @@ func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) erro
 	}
 	p.SetTracerFunc(func() *telemetry.Tracer { // A driver that reconnects closes the tracer of its earlier session.
 		if rt, _ := core.From(ctx); rt != nil {
-			return rt.Tracer
+			return rt.Tracer.Load()
 		}
 		return nil
 	})

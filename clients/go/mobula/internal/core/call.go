@@ -243,8 +243,8 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 		sub.CallerPC = pcs[0]
 	}
 	ctx, span := c.ctx, telemetry.Active{}
-	if c.rt.Tracer.Enabled() {
-		ctx, span = c.rt.Tracer.Start(ctx, telemetry.Submit, telemetry.Attributes{
+	if tracer := c.rt.Tracer.Load(); tracer.Enabled() {
+		ctx, span = tracer.Start(ctx, telemetry.Submit, telemetry.Attributes{
 			Function: c.f.Name, Name: c.tmpl.options.GetName(), Task: sub.TaskID, CallSite: callSite(pcs[0]),
 		})
 	}

@@ -71,6 +71,7 @@ var registry struct {
 	funcs   map[string]*Func
 	schemas map[string]string // the schemas of packages, by import path
 	modules []*Module         // the cross-language modules that have stubs
+	setup   WorkerSetup       // nil if the program has no set-up function
 }
 
 // Register adds a function to the registry. A package variable cannot return an error, so the function's calls and Problems report any mistake.

@@ -20,7 +20,8 @@ import (
 // Runtime is a process's session with its node, and the state that belongs to the session.
 type Runtime struct {
 	Session *session.Session
-	Tracer  *telemetry.Tracer
+	// Tracer is nil until a worker has been set up, because a set-up function may install its own provider.
+	Tracer atomic.Pointer[telemetry.Tracer]
 	// Metrics holds the metrics that the program records; nil if the node serves none.
 	Metrics *usermetrics.Report
 	// Worker is notified of gets that block; nil in a driver.

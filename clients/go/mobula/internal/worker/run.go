@@ -175,7 +175,12 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		w.threads.begin(c.frame)
 		defer w.threads.end()
 	}
-	ctx, span, err := w.context(c)
+	base, err := w.awaitSetup(c)
+	if err != nil {
+		o.err = err
+		return
+	}
+	ctx, span, err := w.context(base, c)
 	if err != nil {
 		o.err = err
 		return
@@ -219,21 +224,19 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 	if f.Stream {
 		out.Items = &stream{w: w, c: c, ctx: ctx}
 	}
+	var middleware core.Middleware
+	if w.setup != nil {
+		middleware = core.MiddlewareOf(ctx)
+	}
+	var state any
 	var err error
-	switch f.Kind {
-	case mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
-		err = f.Function(ctx, in, out)
-	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		err = w.construct(ctx, c, in, out)
-	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
-		a := w.actorOf(c.task.Actor)
-		if a == nil {
-			return nil, fmt.Errorf("actor %v is not in this process", c.task.Actor)
-		}
-		err = f.Method(ctx, a.state, in, out)
-		w.save(ctx, c.task.Actor, a.checkpointer)
-	default:
-		return nil, fmt.Errorf("template kind %v", f.Kind)
+	if middleware == nil {
+		state, err = w.runFunction(ctx, c, in, out)
+	} else {
+		state, err = w.runWithin(ctx, middleware, c, in, out)
+	}
+	if err == nil && f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		err = w.addActor(c, state, out)
 	}
 	switch {
 	case err != nil && out.Failed():
@@ -251,20 +254,42 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 	return out.Values, err
 }
 
-// construct creates an actor.
-func (w *Worker) construct(ctx context.Context, c *call, in *core.Args, out *core.Results) error {
+// runFunction runs the user's code of a call. It returns the actor that a constructor has created.
+func (w *Worker) runFunction(ctx context.Context, c *call, in *core.Args, out *core.Results) (state any, err error) {
+	switch f := c.tmpl.f; f.Kind {
+	case mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
+		return nil, f.Function(ctx, in, out)
+	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
+		return w.construct(ctx, c, in, out)
+	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
+		a := w.actorOf(c.task.Actor)
+		if a == nil {
+			return nil, fmt.Errorf("actor %v is not in this process", c.task.Actor)
+		}
+		err = f.Method(ctx, a.state, in, out)
+		w.save(ctx, c.task.Actor, a.checkpointer)
+		return nil, err
+	default:
+		return nil, fmt.Errorf("template kind %v", f.Kind)
+	}
+}
+
+// construct creates the state of an actor.
+func (w *Worker) construct(ctx context.Context, c *call, in *core.Args, out *core.Results) (any, error) {
 	w.awaitPredecessor(ctx, c.task.Actor)
 	state, err := c.tmpl.f.Constructor(ctx, in)
-	if err != nil {
-		if in.Err() == nil {
-			return out.Fail(err)
-		}
-		return err
+	if err == nil {
+		err = w.restore(ctx, c, checkpointerOf(c, state))
 	}
+	if err != nil && in.Err() == nil {
+		return nil, out.Fail(err)
+	}
+	return state, err
+}
+
+// addActor lets an actor get calls, and sets the result of its constructor.
+func (w *Worker) addActor(c *call, state any, out *core.Results) error {
 	k := checkpointerOf(c, state)
-	if err := w.restore(ctx, c, k); err != nil {
-		return out.Fail(err)
-	}
 	limit := max(1, int(c.tmpl.frame.GetOptions().GetMaxConcurrency()))
 	w.mu.Lock()
 	w.actors[c.task.Actor] = &actor{state: state, checkpointer: k, lane: c.lane.number}
@@ -287,7 +312,7 @@ func (w *Worker) actorOf(aid id.Actor) *actor {
 }
 
 // context creates the context of a call, with its task, deadline, cancellation and trace.
-func (w *Worker) context(c *call) (context.Context, telemetry.Active, error) {
+func (w *Worker) context(base context.Context, c *call) (context.Context, telemetry.Active, error) {
 	m := c.frame
 	tid, err := id.FromBytes[id.Task](m.GetTaskId())
 	if err != nil {
@@ -305,14 +330,14 @@ func (w *Worker) context(c *call) (context.Context, telemetry.Active, error) {
 			return nil, telemetry.Active{}, err
 		}
 	}
-	ctx := core.WithTask(context.Background(), w.rt, t)
+	ctx := core.WithTask(base, w.rt, t)
 	ctx = telemetry.ExtractBaggage(telemetry.Extract(ctx, m.GetTraceparent(), m.GetTracestate()), m.GetBaggage())
 	var span telemetry.Active
-	if w.rt.Tracer.Enabled() {
+	if tracer := w.rt.Tracer.Load(); tracer.Enabled() {
 		if sent := m.GetSentUnixNs(); sent > 0 {
 			c.waitedNs = max(1, time.Now().UnixNano()-sent)
 		}
-		ctx, span = w.rt.Tracer.Start(ctx, telemetry.Run, telemetry.Attributes{
+		ctx, span = tracer.Start(ctx, telemetry.Run, telemetry.Attributes{
 			Function: c.tmpl.frame.GetName(), Name: c.tmpl.frame.GetOptions().GetName(), Task: tid, Attempt: m.GetAttempt(), Actor: t.Actor,
 			Incarnation: m.GetIncarnation(), Queued: time.Duration(m.GetQueuedNs() + c.waitedNs),
 		})

@@ -19,6 +19,8 @@ const (
 	returnTimeout = time.Second
 	// closeTimeout is how long the worker waits for an actor's Close, including returnTimeout.
 	closeTimeout = 4 * time.Second
+	// shutdownTimeout limits Close and the teardown together.
+	shutdownTimeout = 4500 * time.Millisecond
 )
 
 // closure is a call of an actor's Close.
@@ -27,13 +29,26 @@ type closure struct {
 	done chan struct{}
 }
 
-// Shutdown closes the actors, before the process exits. The worker starts no more calls. It also sends no more outcomes, so the node treats
+// Shutdown closes the actors and undoes the set-up, before the process exits. The worker starts no more calls. It also sends no more outcomes, so the node treats
 // the calls that Shutdown interrupts like those of a worker that has exited, and not as errors of their functions.
 func (w *Worker) Shutdown() {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	w.mu.Lock()
 	w.leaving, w.silent = true, true
+	w.mu.Unlock()
+	w.closeActors(ctx)
+	if w.setup != nil {
+		w.awaitReturns(w.interrupt("the worker is exiting", func(c *call) bool { return len(c.frame.GetActorId()) == 0 }))
+		w.setup.TearDown(ctx)
+	}
+}
+
+// closeActors drops all actors, and waits until they and those that were dropped earlier are closed.
+func (w *Worker) closeActors(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	w.mu.Lock()
 	actors := slices.Collect(maps.Keys(w.actors))
 	w.mu.Unlock()
 	for _, aid := range actors {

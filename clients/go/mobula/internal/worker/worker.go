@@ -21,10 +21,13 @@ import (
 
 // Worker runs the calls that its node sends.
 type Worker struct {
-	rt     *core.Runtime
-	gpus   gpus
-	permit permit
+	rt      *core.Runtime
+	gpus    gpus
+	permit  permit
 	threads *threads // nil in a shared worker, and if the user has set GOMAXPROCS
+
+	setup   core.WorkerSetup // nil if the program has no set-up function
+	onSetUp func()
 
 	mu             sync.Mutex // guards the fields below
 	templates      map[uint32]*template
@@ -101,6 +104,7 @@ func New() *Worker {
 	return &Worker{
 		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
 		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}), threads: newThreads(),
+		setup: core.SetupOr(nil),
 	}
 }
 
@@ -109,6 +113,13 @@ func (w *Worker) Attach(rt *core.Runtime) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.rt, w.itemsGranted = rt, cmp.Or(rt.Session.Welcome().GetItemCreditBytes(), math.MaxUint64)
+}
+
+// WhenSetUp calls f once the program's set-up functions have succeeded, or at once if it has none. It must be called before frames arrive.
+func (w *Worker) WhenSetUp(f func()) {
+	if w.onSetUp = f; w.setup == nil {
+		f()
+	}
 }
 
 // Exiting is closed when the node has asked the worker to exit, or a task with GPUs has finished.

@@ -1,0 +1,19 @@
+package gogen
+
+// setups writes the option and the registration of each set-up function.
+func (f *file) setups() {
+	if len(f.model.Setups) == 0 {
+		return
+	}
+	for _, s := range f.model.Setups {
+		f.say("%s passes config to %s, which runs once in each worker. Without this option, %[2]s gets the zero value.", s.Option(), s.Name)
+		f.p("func %s(config %s) %s {", s.Option(), f.spell(s.Config), f.mobula("InitOption"))
+		f.p("return %s(%q, config)\n}\n", f.stub("WithSetup"), s.ID)
+	}
+	f.say("init registers the functions that set workers up.")
+	f.p("func init() {")
+	for _, s := range f.model.Setups {
+		f.p("%s[%s](%q, %s)", f.stub("Setup"), f.spell(s.Config), s.ID, s.Name)
+	}
+	f.p("}\n")
+}
