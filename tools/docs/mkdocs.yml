@@ -145,6 +145,7 @@ nav:
       - TypeScript:
           - typescript/README.md
           - typescript/examples.md
+          - typescript/reference.md
           - typescript/nextjs.md
       - Calls between languages:
           - concepts/languages.md

@@ -127,7 +127,7 @@ python: build .venv/built ## Create .venv with the Python client as an editable 
 .PHONY: typescript
 typescript: clients/typescript/dist/index.js ## Build the TypeScript client into clients/typescript/dist.
 
-clients/typescript/dist/index.js: clients/typescript/node_modules/.built $(shell find clients/typescript/src clients/typescript/tsconfig*.json)
+clients/typescript/dist/index.js: clients/typescript/node_modules/.built $(shell find clients/typescript/src clients/typescript/commonjs.js clients/typescript/tsconfig*.json)
 	@echo "==> tsc: clients/typescript"
 	@npm --prefix clients/typescript run --silent build
 	@touch $@

@@ -6,7 +6,7 @@ import { Language, TemplateKind } from "./gen/mobula/v1/task_pb.js";
 import { fullName, register } from "./modules.js";
 import { type ActorOptions, encode as encodeOptions, type MethodOptions, nanoseconds, type TaskOptions } from "./options.js";
 import { placeholderSession } from "./placeholder-session.js";
-import { type ActorKind, currentSession, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
+import { type ActorKind, currentSession, getValue, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
 import { ARGS_BYTES, type Session, type TemplateInit } from "./session.js";
 import { Items, Stream } from "./stream.js";
 import { loading, running } from "./task.js";
@@ -27,6 +27,8 @@ type ArgumentsOf<F extends AnyFunction> = Arguments<[...Parameters<F>]>;
 
 /** A function or a method that runs in another process. */
 export interface Remote<F extends AnyFunction, O> {
+  /** Submits a call and returns a promise of its value. The promise rejects with every error, including that of an argument that cannot be sent. */
+  call(...args: ArgumentsOf<F>): Promise<Awaited<ReturnType<F>>>;
   /**
    * Submits a call and immediately returns a ref to its result. A ref argument is replaced by its value, and the call starts when that value is ready. It
    * throws a MobulaError for arguments that cannot be sent. Every other error is reported by `get`.
@@ -48,6 +50,8 @@ export type Yielded<R> = R extends AsyncIterable<infer T> | Iterable<infer T> ? 
 
 /** A function with several results. */
 export interface RemoteSeveral<F extends AnyFunction, O> {
+  /** Submits a call and returns a promise of the list of its results. */
+  call(...args: ArgumentsOf<F>): Promise<Awaited<ReturnType<F>>>;
   /** Submits a call and returns a ref to each of its results. */
   remote(...args: ArgumentsOf<F>): Refs<Awaited<ReturnType<F>>>;
   /** Returns a copy with additional options. */
@@ -64,7 +68,7 @@ export interface ActorClass<C, A extends readonly unknown[]> {
   options(options: ActorOptions): ActorClass<C, A>;
 }
 
-/** The handle of an actor: it has the methods of the class, each with `remote` and `options`. */
+/** The handle of an actor: it has the methods of the class, each with `call`, `remote`, `stream` and `options`. */
 export type Actor<C> = {
   readonly [K in keyof C as C[K] extends AnyFunction ? Exclude<K, symbol> : never]: C[K] extends AnyFunction ? Remote<C[K], MethodOptions> : never;
 };
@@ -225,9 +229,15 @@ export class Keywords {
   }
 }
 
+/** Waits for the value of a call's ref, or for the values of its refs. */
+export function valuesOf(refs: unknown): Promise<unknown> {
+  return Array.isArray(refs) ? Promise.all(refs.map(valuesOf)) : getValue(heldBy(refs as object), {}, found);
+}
+
 /** Builds a remote function or method from its submit function. */
 function remoteOf<F extends AnyFunction, O>(make: Submit, options: (more: O) => unknown): Remote<F, O> {
   return {
+    call: async (...args: unknown[]) => valuesOf(make(args, false)),
     remote: (...args: unknown[]) => make(args, false),
     stream: (...args: unknown[]) => make(args, true),
     options,

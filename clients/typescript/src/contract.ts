@@ -3,6 +3,7 @@
 import { Keywords } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import { Ref } from "./refs.js";
+import { isBytes, isDate, isMap } from "./values/realms.js";
 import { Complex, Duration, Float, Tensor } from "./values/types.js";
 
 /** Returns nothing for a value that fits, else the path within it and what is wrong there: ".Cents is a string, where int is declared". */
@@ -27,8 +28,8 @@ const WORDS = new Map<string, (value: unknown) => boolean>([
   ["float", isReal],
   ["complex", (value) => isReal(value) || value instanceof Complex],
   ["text", (value) => typeof value === "string"],
-  ["bytes", (value) => value instanceof Uint8Array || value instanceof ArrayBuffer],
-  ["time", (value) => value instanceof Date],
+  ["bytes", (value) => isBytes(value) || value instanceof ArrayBuffer],
+  ["time", isDate],
   ["duration", (value) => value instanceof Duration],
 ]);
 
@@ -104,7 +105,7 @@ export class Contract {
     }
     if (type.startsWith("{")) {
       const check = this.#check(parts(type, ":")[1] ?? "");
-      return (value) => (value instanceof Map ? each(value, check) : isRecord(value) ? each(Object.entries(value), check) : misfit(value));
+      return (value) => (isMap(value) ? each(value, check) : isRecord(value) ? each(Object.entries(value), check) : misfit(value));
     }
     if (this.#lines.get(type)?.[type.length] === "{") {
       return (value) => {

@@ -60,5 +60,5 @@ function variable(name: string): string {
 /** Imports a package of OpenTelemetry. Bundlers cannot follow this import, so a bundle does not grow by the SDK. */
 function load<T>(name: string): Promise<T> {
   const specifier = ["@opentelemetry", name].join("/");
-  return import(specifier) as Promise<T>;
+  return import(/* webpackIgnore: true */ /* @vite-ignore */ specifier) as Promise<T>;
 }

@@ -1,13 +1,17 @@
 // How the workers of a program on Node.js are started.
 
-import { createRequire } from "node:module";
 import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 
-import { IS_BUNDLED, PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
+import { IS_BUNDLED, IS_SANDBOXED, PACKAGE_DIRECTORY, PACKAGE_FILE, requireFrom } from "./package-files.js";
 
 /** The name of the global symbol under which the worker of a bundle finds what it needs. See worker/bundle.ts. */
 export const BUNDLE_KEY = "mobula.bundle";
+
+/** Names the job's set-up function, and has its configuration. See setup.ts. */
+export const SETUP_VARIABLE = "MOBULA_TYPESCRIPT_SETUP";
+/** Tells workers that their driver runs under Jest. See worker/jest.ts. */
+export const JEST_VARIABLE = "MOBULA_JEST";
 
 const ARGUMENT_BYTES = 256 << 10; // the command of the workers must fit a frame
 const VARIABLE_CHARACTERS = 32 << 10;
@@ -89,7 +93,7 @@ function workerModule(project: string | undefined): string {
 /** Returns the file with which this program was started, as Node.js has resolved it; "" if there is none. */
 export function programFile(): string {
   try {
-    return createRequire(PACKAGE_FILE).resolve(process.argv[1] ?? "");
+    return requireFrom(PACKAGE_FILE).resolve(process.argv[1] ?? "");
   } catch {
     return "";
   }
@@ -102,5 +106,6 @@ export function environment(whole: boolean): Record<string, string> {
     if (OWN.test(name) || value.length > VARIABLE_CHARACTERS || !`${name}${value}`.isWellFormed()) continue;
     if (whole || /^(NODE_|OTEL_|VITEST$)/.test(name)) found[name] = value;
   }
+  if (IS_SANDBOXED) found[JEST_VARIABLE] = "1";
   return found;
 }

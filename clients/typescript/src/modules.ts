@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import type { AnyFunction } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import { programFile } from "./launch.js";
-import { callSites, fileOf, IS_BUNDLED, PACKAGE_DIRECTORY } from "./package-files.js";
+import { callSites, fileOf, IS_BUNDLED, IS_SANDBOXED, PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
 import { isWorker, loading } from "./task.js";
 
 // A function or class of TypeScript is found by its module and its name there. Between processes they are one text, "./tools.js#square": the module's path is
@@ -95,7 +95,7 @@ function definingFile(caller: AnyFunction): string | undefined {
     const isOwn = !IS_BUNDLED && fileOf(site)?.startsWith(PACKAGE_DIRECTORY + sep);
     return !isOwn && !site.getFileName()?.startsWith("node:");
   });
-  const direct = fileOf(sites[0]);
+  const direct = fileOf(sites[0]) ?? (IS_BUNDLED ? PACKAGE_FILE : undefined);
   const topLevel = fileOf(sites.find(isTopLevel)) ?? direct;
   return direct && (hasReadResult && !isWorker() && topLevel === programFile() ? direct : topLevel);
 }
@@ -104,6 +104,7 @@ function definingFile(caller: AnyFunction): string | undefined {
 function isTopLevel(site: NodeJS.CallSite): boolean {
   const start = site as Partial<Record<"getEnclosingLineNumber" | "getEnclosingColumnNumber", () => number | null>>;
   const [line, column] = [start.getEnclosingLineNumber?.(), start.getEnclosingColumnNumber?.()];
+  if (IS_SANDBOXED && line === 1 && site.getFunctionName() === "Object.<anonymous>") return true; // Jest wraps a module in this function.
   // Vite creates a function from the text of a module, and only that function begins in line 1.
   return line === 1 && (site.isEval() || (!site.getFunctionName() && (column ?? 1) <= 1)) && fileOf(site) !== undefined;
 }

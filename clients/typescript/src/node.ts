@@ -1,14 +1,13 @@
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { accessSync, closeSync, constants, existsSync, mkdtempSync, openSync, readFileSync, readSync, renameSync, rmSync } from "node:fs";
-import { createRequire } from "node:module";
 import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, delimiter, dirname, join, resolve } from "node:path";
 
 import type { DashboardSettings } from "./dashboard.js";
 import { MobulaError } from "./errors.js";
-import { PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
+import { PACKAGE_DIRECTORY, PACKAGE_FILE, requireFrom } from "./package-files.js";
 import type { Relay } from "./relay.js";
 import { ROLE_VARIABLES, ROLE_VERSION } from "./role.js";
 
@@ -222,7 +221,7 @@ export function findProgram(): string {
   const found = (process.env.PATH ?? "").split(delimiter).map((directory) => join(directory, "mobula"));
   const beside = `mobula-${process.platform}-${process.arch}`;
   try {
-    found.unshift(join(dirname(createRequire(PACKAGE_FILE).resolve(`${beside}/package.json`)), "mobula"));
+    found.unshift(join(dirname(requireFrom(PACKAGE_FILE).resolve(`${beside}/package.json`)), "mobula"));
   } catch {
     // it is not installed
   }

@@ -102,7 +102,8 @@ export interface ActorOptions extends ResourceOptions {
   readonly maxPendingCalls?: number;
 }
 
-const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
+/** The names of all options of calls and actors. */
+export const OPTION_NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "numCpus",
   "numGpus",
   "memory",
@@ -143,7 +144,7 @@ export const UNITS = 10_000;
 
 /** Translates options into those of the protocol. */
 export function encode(given: TaskOptions & ActorOptions & MethodOptions): MessageInitShape<typeof OptionsSchema> {
-  refuseUnknown(given, NAMES);
+  refuseUnknown(given, OPTION_NAMES);
   checkPriority("the option priority", given.priority ?? 0);
   checkLabelSelector(given.labelSelector ?? {});
   const {

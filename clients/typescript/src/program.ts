@@ -6,7 +6,8 @@ import { Driver, splitAddresses, wantsReconnection } from "./driver.js";
 import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
-import { environment, remoteWorkerArgs, workerArgs } from "./launch.js";
+import { inTypeScript } from "./hints.js";
+import { environment, remoteWorkerArgs, SETUP_VARIABLE, workerArgs } from "./launch.js";
 import { reportMetrics } from "./metrics-report.js";
 import { names } from "./modules.js";
 import { BUILD, checkVersion, chooseAddress, isRemote, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
@@ -17,6 +18,7 @@ import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "
 import { joinRelay, reachCluster } from "./relay.js";
 import { saveVariables } from "./replay/task-file.js";
 import { countdown, RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
+import { ConfiguredSetup, checkSetup } from "./setup.js";
 import type { Stream } from "./stream.js";
 import { reportToSubmission, submissionVariables } from "./submission.js";
 import { enterLoad, isWorker, loading, running } from "./task.js";
@@ -29,7 +31,7 @@ const SOURCE = "\x1e\x1emobula-source ";
 const RESOURCE_OPTIONS: readonly string[] = ["numCpus", "numGpus", "memory", "resources", "storeBytes"] satisfies (keyof InitOptions)[];
 const SERVICE_OPTIONS: readonly string[] = ["metricsPort", "dashboard", "historyDir"] satisfies (keyof InitOptions)[];
 /** The options that also apply to the later sessions of a driver. */
-const JOB_OPTIONS: readonly string[] = ["workerEnv", "logs", "project", "priority"] satisfies (keyof InitOptions)[];
+const JOB_OPTIONS: readonly string[] = ["workerEnv", "logs", "project", "priority", "setup"] satisfies (keyof InitOptions)[];
 
 /** How `init` finds a node, and the settings of the program's job. */
 export interface InitOptions extends NodeSettings, DashboardOptions {
@@ -55,6 +57,8 @@ export interface InitOptions extends NodeSettings, DashboardOptions {
   readonly priority?: number;
   /** Variables of the workers' environment. */
   readonly workerEnv?: Readonly<Record<string, string>>;
+  /** The function that prepares each TypeScript worker of the job, with its configuration: `mySetup.with(config)`. */
+  readonly setup?: ConfiguredSetup;
   /** Whether this program prints worker output; true by default. */
   readonly logs?: boolean;
   /**
@@ -126,6 +130,7 @@ interface Attempt {
 
 /** Opens the first session, at the first address that answers. */
 async function connect({ address: option, reconnect, ...options }: InitOptions): Promise<Driver> {
+  checkSetup(options.setup);
   const reconnects = wantsReconnection(reconnect);
   const addresses = splitAddresses(await chooseAddress(option));
   const mayMove = reconnects && addresses.length > 1;
@@ -157,7 +162,8 @@ function useSession(current: Session): void {
   reportMetrics(current.welcome.address);
 }
 
-async function openSession(attempt: Attempt, { namespace = "", workerEnv = {}, logs = true, project, priority: given, ...settings }: InitOptions) {
+async function openSession(attempt: Attempt, options: InitOptions) {
+  const { namespace = "", workerEnv = {}, logs = true, project, priority: given, setup, ...settings } = options;
   const priority = jobPriority(given);
   const { connection, files, projectEnv } = await reachNode(attempt, project, settings);
   const { relay, owned } = connection;
@@ -175,7 +181,14 @@ async function openSession(attempt: Attempt, { namespace = "", workerEnv = {}, l
     priority,
     workingDir: directory,
     workerArgs: relay ? remoteWorkerArgs(directory) : workerArgs(files?.directory),
-    workerEnv: { ...(relay ? {} : environment(owned)), ...submissionVariables(), ...saveVariables(!relay), ...workerEnv, ...projectEnv },
+    workerEnv: {
+      ...(relay ? {} : environment(owned)),
+      ...submissionVariables(),
+      ...saveVariables(!relay),
+      ...workerEnv,
+      ...projectEnv,
+      [SETUP_VARIABLE]: ConfiguredSetup.encode(setup, directory),
+    },
     functions: names(directory).map((name) => ({ name })),
     ownsNode: owned,
     ...(owned ? {} : attempt.hello),
@@ -345,15 +358,24 @@ export function drain(options: WaitOptions = {}): Promise<void> {
   return session().drain(options);
 }
 
-/** Returns a function that prints worker output, with the source before each line. */
+/** Returns a function that prints worker output, with the source before each line. A JSON object gets no prefix, so that programs can read it. */
 function printer(): (notice: Notice) => void {
   const sources = new Map<string, string>(); // the source that each process has announced for each of its outputs
   return ({ kind, pid, source, lines }) => {
     const stream = kind === Notice_Kind.STDOUT ? process.stdout : process.stderr;
     for (const line of lines) {
       if (line.startsWith(SOURCE)) sources.set(`${pid} ${kind}`, line.slice(SOURCE.length));
-      else if (kind === Notice_Kind.WARNING) stream.write(`mobula: ${line}\n`);
+      else if (kind === Notice_Kind.WARNING) stream.write(`mobula: ${inTypeScript(line)}\n`);
+      else if (isJsonObject(line)) stream.write(`${line}\n`);
       else stream.write(`(${sources.get(`${pid} ${kind}`) ?? source} pid=${pid}) ${line}\n`);
     }
   };
+}
+
+function isJsonObject(line: string): boolean {
+  try {
+    return line.startsWith('{"') && Boolean(JSON.parse(line));
+  } catch {
+    return false;
+  }
 }

@@ -2,6 +2,7 @@ import { adopt } from "./adoption.js";
 import type { Entry } from "./entry.js";
 import { MobulaError } from "./errors.js";
 import type { Language } from "./gen/mobula/v1/task_pb.js";
+import { misplacedInJson } from "./json.js";
 import { noteResult } from "./modules.js";
 import { countdown, type Session, type TemplateInit, type WaitOptions } from "./session.js";
 import { unpack, unpackPortable } from "./values/read.js";
@@ -51,6 +52,11 @@ export class Ref<T> {
   /** The object's id in hexadecimal. */
   get id(): string {
     return Buffer.from(heldBy(this).entry.id).toString("hex");
+  }
+
+  /** A ref in JSON is usually a mistake, so this emits a warning, and returns a text that says how to get the value. */
+  toJSON(): string {
+    return misplacedInJson("Ref", "await mobula.get(ref), or use .call() instead of .remote()", this.toJSON);
   }
 }
 

@@ -1,5 +1,6 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 
+import { registeredError, setHidden } from "./error-classes.js";
 import { type ErrorCode, type ErrorReason, type Execution, MobulaError, RemoteError, TaskError } from "./errors.js";
 import {
   ErrorKind,
@@ -10,10 +11,14 @@ import {
   ValueSchema,
   ErrorReason as WireReason,
 } from "./gen/mobula/v1/value_pb.js";
-import { knownErrors } from "./known-errors.js";
+import { inTypeScript } from "./hints.js";
+import { knownErrors, receivedAs } from "./known-errors.js";
 import { restoreErrorFields } from "./values/error-fields.js";
 
 const EXECUTIONS: readonly Execution[] = ["", "not executed", "may have executed", "executed and failed"];
+
+/** The kinds of errors whose messages name options. Other messages may quote the program's own text. */
+const ABOUT_OPTIONS: readonly ErrorKind[] = [ErrorKind.INVALID_ARGUMENT, ErrorKind.PENDING_CALLS_LIMIT];
 
 /** Converts an ErrorValue to the error that the program sees. */
 export function fromErrorValue(value: ErrorValue): MobulaError {
@@ -25,17 +30,18 @@ export function fromErrorValue(value: ErrorValue): MobulaError {
     actorId: Buffer.from(value.actorId).toString("hex"),
     objectId: Buffer.from(value.objectId).toString("hex"),
     execution: EXECUTIONS[value.execution] ?? "",
-    hint: value.hint,
+    hint: inTypeScript(value.hint),
     function: value.function,
     remoteStack: value.stack,
   };
   if (value.kind === ErrorKind.TASK_FAILED) return new TaskError(value.message, details);
-  return new MobulaError((ErrorKind[value.kind] ?? "INTERNAL") as ErrorCode, value.message, details);
+  const message = ABOUT_OPTIONS.includes(value.kind) ? inTypeScript(value.message) : value.message;
+  return new MobulaError((ErrorKind[value.kind] ?? "INTERNAL") as ErrorCode, message, details);
 }
 
 /**
  * Builds the first error of a chain with its causes, and removes their links from the chain. In a plain list, each link is the cause of the link before it.
- * An error with several causes gets an AggregateError as its cause.
+ * Any error but an AggregateError that has several causes gets an AggregateError as its cause.
  */
 function fromChain(links: ErrorLink[], isList: boolean): Error | undefined {
   const link = links.shift();
@@ -48,11 +54,27 @@ function fromChain(links: ErrorLink[], isList: boolean): Error | undefined {
   const name = link.typeName || "Error";
   const title = `${name.slice(name.lastIndexOf(".") + 1)}: `; // Python's text of an exception begins with its class
   const message = link.message.startsWith(title) ? link.message.slice(title.length) : link.message;
-  const known = knownErrors.get(link.registered);
-  if (known) return known(link, message, causes.length > 1 ? new AggregateError(causes) : causes[0]);
-  const error = new RemoteError(name, message, causes.length > 1 ? new AggregateError(causes) : causes[0]);
+  const own = registeredError(link.registered, name, message);
+  if (own) return complete(own, link, causes);
+  const error = knownErrors.get(link.registered)?.(link, message, asOne(causes)) ?? new RemoteError(name, message, asOne(causes));
   if (link.payload) restoreErrorFields(error, link.payload);
+  if (link.registered) receivedAs.set(error, link);
   return error;
+}
+
+/** Gives an error of a registered class its fields and its causes. */
+function complete(error: Error, link: ErrorLink, causes: Error[]): Error {
+  if (link.payload) restoreErrorFields(error, link.payload);
+  if (error instanceof AggregateError) {
+    const count: unknown = error.errors; // The field is sent only if a cause follows the errors.
+    setHidden(error, "errors", causes.splice(0, typeof count === "number" ? count : causes.length));
+  }
+  if (causes.length > 0) setHidden(error, "cause", asOne(causes));
+  return error;
+}
+
+function asOne(causes: Error[]): Error | undefined {
+  return causes.length > 1 ? new AggregateError(causes) : causes[0];
 }
 
 /** Encodes an error of this package as the value of an object. */

@@ -2,6 +2,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 
 import type { Entry, ResultSink } from "./entry.js";
 import { ConsumedSchema, FrameKind } from "./gen/mobula/v1/session_pb.js";
+import { misplacedInJson } from "./json.js";
 import { getValue, type Held, hold, Ref } from "./refs.js";
 import type { Session } from "./session.js";
 import type { Named } from "./values/write.js";
@@ -98,6 +99,11 @@ export class Stream<T> implements AsyncIterable<T> {
   /** Yields refs to the items, whose values are fetched when they are asked for. */
   refs(): AsyncGenerator<Ref<T>, void, void> {
     return this.#cancelOnReturn(this.#refs());
+  }
+
+  /** A stream in JSON is usually a mistake, so this emits a warning, and returns a text that says how to get the items. */
+  toJSON(): string {
+    return misplacedInJson("Stream", "read its items with for await", this.toJSON);
   }
 
   /** Makes `return` cancel the task at once. A generator runs no `finally` block if it has not started, and none while it waits for an item. */

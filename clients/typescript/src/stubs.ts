@@ -18,6 +18,7 @@ import {
   submitOf,
   typescriptClass,
   typescriptFunction,
+  valuesOf,
 } from "./calls.js";
 import { CONNECT, connectors } from "./connect.js";
 import { type CheckArguments, Contract } from "./contract.js";
@@ -34,6 +35,7 @@ import {
 } from "./declared.js";
 import { MobulaError, type RemoteError } from "./errors.js";
 import type { Definition, Field, Type } from "./gen-schema/schema.js";
+import type { GoFunction, GoHandle, GoParameters } from "./go-pointers.js";
 import { knownErrors } from "./known-errors.js";
 import type { ActorOptions, MethodOptions, TaskOptions } from "./options.js";
 import { getActor } from "./program.js";
@@ -115,6 +117,15 @@ export interface Source {
   actor<H, A extends readonly unknown[] = []>(declared: DeclaredActor): ActorMaker<H, A>;
 }
 
+export type { GoFunction, GoHandle, GoParameters };
+
+/** A Go package. Its functions also take a ref to a pointer where they declare a structure. */
+export interface GoSource {
+  function<F extends AnyFunction>(declared: string | DeclaredFunction): Remote<GoFunction<F>, TaskOptions>;
+  several<F extends AnyFunction>(declared: DeclaredFunction): RemoteSeveral<GoFunction<F>, TaskOptions>;
+  actor<H, A extends readonly unknown[] = []>(declared: DeclaredActor): ActorMaker<GoHandle<H>, GoParameters<A>>;
+}
+
 const PROGRAMS = "MOBULA_GO_PROGRAM"; // one for all packages, and package=program for some, separated as paths are
 
 /**
@@ -145,7 +156,7 @@ function programOf(goPackage: string): string {
  * Returns the source for a Go package, by its import path. The contract lists what the declarations expect, with one line for each function and each
  * type. If the program has changed so that a call could not work, `init` fails, or else the call fails.
  */
-export function goPackage(path: string, believed = ""): Source {
+export function goPackage(path: string, believed = ""): GoSource {
   return source(
     (name, contract) => goFunction(`${path}.${name}`, programOf(path), contract),
     (name, contract, maker) => goActor(`${path}.${name}`, programOf(path), maker, contract),
@@ -217,6 +228,7 @@ function shaped<O extends TaskOptions | MethodOptions>(
     return found;
   };
   const calls = {
+    call: async (...args: never[]): Promise<unknown> => valuesOf(calls.remote(...args)),
     remote: (...args: never[]) => {
       const ref = called()(sentAll(args, takes, check), false);
       if (results) for (const [i, one] of (ref as object[]).entries()) heldBy(one).read = (results[i] ?? plain).read;

@@ -38,9 +38,11 @@ test("a program that just ends leaves nothing behind, and prints what its worker
     const { nodePid } = await mobula.init({ numCpus: 1 });
     console.log("node", nodePid);
     await mobula.get(mobula.pythonFunction("functions", "say").remote("hello"));
+    await mobula.pythonFunction("functions", "say").call('{"level":30}');
   `);
   assert.equal(code, 0);
   assert.match(stdout, /\(say pid=\d+\) hello\n/);
+  assert.match(stdout, /^{"level":30}$/m, "a line of JSON stays valid");
 });
 
 test("a program can have a dashboard, and leave a record", async () => {

@@ -26,6 +26,50 @@ export async function typed(): Promise<[number, string, number]> {
   return [a, b, c];
 }
 
+export async function promised(): Promise<[number, string[]]> {
+  const mean = mobula.pythonFunction<(values: number[]) => number>("statistics", "mean");
+  const services = mobula.setup("services", async (config: { url: string }) => ({ host: config.url }));
+  const seen = [services.get().host];
+  for await (const outcome of mobula.map(["a"], (text) => mean.remote([text.length])))
+    seen.push(outcome.ok ? outcome.value.toFixed() : outcome.input);
+
+  // @ts-expect-error: text is no list of numbers
+  await mean.call("x");
+  // @ts-expect-error: the configuration has a field of another type
+  services.with({ url: 1 });
+  // @ts-expect-error: a set-up needs its configuration
+  await mobula.init({ setup: services });
+  // @ts-expect-error: a promise cannot be cancelled
+  mobula.map([1], (n) => mean.call([n]));
+  return [await mean.call([1]), seen];
+}
+
+interface Grid {
+  readonly rows: number;
+}
+interface Board {
+  readonly place: mobula.stubs.Method<(grid: Grid) => number>;
+  readonly split: mobula.stubs.MethodOfSeveral<(grid: Grid) => [number, string]>;
+}
+
+export async function pointers(stored: Board): Promise<[Board, number, [number, string]]> {
+  const go = mobula.stubs.goPackage("example.com/grids");
+  const grid = go.function<() => Grid | null>("Square").remote();
+  const cells = go.function<(grid: Grid, scale: number) => number>("Cells");
+  let board = go.actor<Board, [grid: Grid]>({ name: "Board", maker: "NewBoard", methods: {} }).remote(grid);
+  const results = [await board.place.call(grid), await board.split.call(grid)] as const;
+  board = stored;
+  cells.remote(grid, 1);
+
+  // @ts-expect-error: only a ref may be null
+  cells.remote(null, 1);
+  // @ts-expect-error: a number is no pointer
+  cells.remote(grid, go.function<() => number | null>("Scale").remote());
+  // @ts-expect-error: Python has no pointers
+  mobula.stubs.pythonModule("grids").function<(grid: Grid) => number>("cells").remote(grid);
+  return [board, ...results];
+}
+
 export function forward<F extends (...args: never[]) => unknown>(f: mobula.Remote<F, object>, args: mobula.Arguments<Parameters<F>>): unknown {
   return f.remote(...args);
 }

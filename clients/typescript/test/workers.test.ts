@@ -104,6 +104,7 @@ test("a crashed task is retried, and a task that throws is retried only on reque
   assert.equal(await attempts("crash", "crashes", { maxRetries: 1 }), 2);
   assert.equal(await attempts("error", "throws", {}), 1);
   assert.equal(await attempts("retried error", "throws", { retryExceptions: true, retryDelayMs: 0 }), 4);
+  assert.equal(await attempts("backoff", "throws", { retryExceptions: true, retryDelayMs: 1, retryDelayMaxMs: 4 }), 4);
   const begun = performance.now();
   assert.equal(await attempts("delayed", "throws", { retryExceptions: true, maxRetries: 1, retryDelayMs: 2000 }), 2);
   assert.ok(performance.now() - begun >= 2000, "the retry waits for the given delay");

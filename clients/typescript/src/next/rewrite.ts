@@ -20,7 +20,7 @@ export interface LoaderContext {
 
 const IMPORT = /^[ \t]*import\s*(?:\*\s*as\s+([\w$]+)|\{([^}]*)\})\s*from\s*["']mobula["']/gm;
 const COMMENT = /\/\/.*|\/\*[\s\S]*?\*\//g;
-const DEFINER = /(?<=(?:^|,)\s*)(remote|actor)(?:\s+as\s+([\w$]+))?(?=\s*(?:,|$))/g;
+const DEFINER = /(?<=(?:^|,)\s*)(remote|actor|setup)(?:\s+as\s+([\w$]+))?(?=\s*(?:,|$))/g;
 
 /** Returns the new source of a module. Each line keeps its number. */
 export async function rewrite(context: LoaderContext, source: string): Promise<string> {
@@ -43,12 +43,12 @@ function __mobulaBound() { return __mobulaBind(${JSON.stringify(module)}); }
 `;
 }
 
-/** Makes the imported names `remote` and `actor` refer to the functions of `__mobulaBound()`. A module that uses neither name stays unchanged. */
+/** Makes the imported names `remote`, `actor` and `setup` refer to the functions of `__mobulaBound()`. A module that uses none of them stays unchanged. */
 export function rebindImports(source: string): string {
   return source.replace(IMPORT, (statement: string, namespace: string | undefined, list: string | undefined) => {
     const lineBreaks = statement.replace(/[^\n]/g, "");
     if (namespace) {
-      const use = new RegExp(`${namespace.replaceAll("$", "\\$")}\\s*\\.\\s*(remote|actor)\\b`);
+      const use = new RegExp(`${namespace.replaceAll("$", "\\$")}\\s*\\.\\s*(remote|actor|setup)\\b`);
       if (!use.test(source)) return statement;
       return `import * as __mobula_${namespace} from "mobula"; const ${namespace} = { ...__mobula_${namespace}, ...__mobulaBound() };${lineBreaks}`;
     }

@@ -6,6 +6,7 @@ import { dirname, join } from "node:path";
 import { actor, remote } from "../calls.js";
 import { MobulaError } from "../errors.js";
 import { defineIn } from "../modules.js";
+import { setup } from "../setup.js";
 import "../worker/index.js"; // With `output: "standalone"`, Next.js copies only the files that are imported.
 
 /** The copy of a module that workers import. */
@@ -17,13 +18,14 @@ export interface WorkerModule {
   readonly code: string;
 }
 
-/** Writes the file for workers, and returns versions of `remote` and `actor` whose definitions belong to that file. */
-export function bind({ root, distDir, name, code }: WorkerModule): Record<"remote" | "actor", (...args: never[]) => unknown> {
+/** Writes the file for workers, and returns versions of `remote`, `actor` and `setup` whose definitions belong to that file. */
+export function bind({ root, distDir, name, code }: WorkerModule): Record<"remote" | "actor" | "setup", (...args: never[]) => unknown> {
   const file = join(existsSync(distDir) ? process.cwd() : root, distDir, "mobula", name);
   if (!existsSync(file)) write(file, code);
   return {
     remote: (...args) => defineIn(file, () => Reflect.apply(remote, undefined, args)),
     actor: (...args) => defineIn(file, () => Reflect.apply(actor, undefined, args)),
+    setup: (...args) => defineIn(file, () => Reflect.apply(setup, undefined, args)),
   };
 }
 

@@ -1,4 +1,3 @@
-import { createRequire } from "node:module";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 
@@ -7,12 +6,15 @@ import { MobulaError } from "../errors.js";
 import { programFile } from "../launch.js";
 import { lookUp } from "../modules.js";
 import { invalid } from "../options.js";
+import { requireFrom } from "../package-files.js";
+import { ConfiguredSetup, checkSetup } from "../setup.js";
 import { noteReplay, type Running, runWithin } from "../task.js";
 import { NO_TRACE } from "../tracing.js";
 import { unpack } from "../values/read.js";
 import { resolveAt, withKeywords } from "../worker/arguments.js";
 import { converterOf } from "../worker/contracts.js";
 import type { Finder } from "../worker/find.js";
+import { WorkerSetup } from "../worker/setup.js";
 import { isCompatible, signatureOf } from "./signature.js";
 import { readTask, type SavedTask } from "./task-file.js";
 
@@ -20,6 +22,8 @@ import { readTask, type SavedTask } from "./task-file.js";
 export interface ReplayOptions {
   /** The function to call. By default the task's module is imported from the working directory, as in a worker. */
   readonly function?: AnyFunction;
+  /** The set-up that the task needs. It runs in this process before the task, and is torn down afterwards. */
+  readonly setup?: ConfiguredSetup;
 }
 
 let finder: Finder | undefined; // It is kept, because a second import of a module that is paused at `init` would never finish.
@@ -30,6 +34,7 @@ let finder: Finder | undefined; // It is kept, because a second import of a modu
  * function throws. If the file is damaged or the function has other parameters, it rejects with INVALID_ARGUMENT.
  */
 export async function replay(path: string | URL, options: ReplayOptions = {}): Promise<unknown> {
+  checkSetup(options.setup);
   const saved = readTask(path);
   const { language, function: name, signature } = saved;
   if (language !== "TypeScript") throw invalid(`${name} is a ${language} function: replay it in a ${language} program`);
@@ -39,7 +44,12 @@ export async function replay(path: string | URL, options: ReplayOptions = {}): P
     throw invalid(`the signature of ${name} was ${signature} when the task was saved, but is now ${signatureOf(code)}`);
   }
   const args = argumentsOf(saved);
-  return runWithin(taskOf(saved), async () => collect(await code(...(args as never[]))));
+  const task = taskOf(saved);
+  const run = async () => collect(await code(...(args as never[])));
+  if (!options.setup) return runWithin(task, run);
+  const setup = new WorkerSetup(ConfiguredSetup.encode(options.setup, process.cwd()), find);
+  await setup.ready();
+  return runWithin(task, () => setup.around(task.context, run)).finally(() => setup.tearDown());
 }
 
 async function find(fullName: string): Promise<AnyFunction> {
@@ -59,7 +69,7 @@ async function find(fullName: string): Promise<AnyFunction> {
 /** Finds a package from the working directory. If `require` cannot find it, it is looked up from this package. */
 function locate(specifier: string): string {
   try {
-    return pathToFileURL(createRequire(`${process.cwd()}/`).resolve(specifier)).href;
+    return pathToFileURL(requireFrom(`${process.cwd()}/`).resolve(specifier)).href;
   } catch {
     return specifier;
   }

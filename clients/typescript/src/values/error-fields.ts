@@ -5,16 +5,16 @@ import { errorFields, Parts, writeJavaScript } from "./javascript-write.js";
 import { unpack } from "./read.js";
 import type { Packed } from "./write.js";
 
-const FIELDS_BYTES = 8 << 10; // for one error: the 32 errors of a chain must fit a frame together with their messages
+export const FIELDS_BYTES = 8 << 10; // for one error: the 32 errors of a chain must fit a frame together with their messages
 
-/** Packs the fields of what was thrown; undefined if it has none. Fields that are too large or cannot be sent are left out. */
-export function packErrorFields(thrown: unknown): Packed | undefined {
+/** Packs the fields of what was thrown, after those of `first`; undefined if there are none. Fields that are too large or cannot be sent are left out. */
+export function packErrorFields(thrown: unknown, first: object = {}): Packed | undefined {
   if (typeof thrown !== "object" || thrown === null || Array.isArray(thrown) || ArrayBuffer.isView(thrown)) return undefined;
   let fields = {};
   let packed: Packed | undefined;
-  for (const name of errorFields(thrown)) {
+  for (const name of [...Object.keys(first), ...errorFields(thrown)]) {
     try {
-      const more = { ...fields, [name]: Reflect.get(thrown, name) };
+      const more = { ...fields, [name]: Reflect.get(Object.hasOwn(first, name) ? first : thrown, name) };
       const parts = new Parts();
       const form = writeJavaScript(more, parts, () => undefined, "error");
       const candidate = { meta: Uint8Array.of(0xc0), buffers: [...parts.buffers, form, MARKER], refs: [] };

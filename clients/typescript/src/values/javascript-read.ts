@@ -1,3 +1,4 @@
+import { registeredError } from "../error-classes.js";
 import { MobulaError, RemoteError } from "../errors.js";
 import { DEPTH, ERROR_CLASSES, Tag } from "./javascript.js";
 import { Complex, Duration, type ElementType, ProtobufMessage, Tensor, Time } from "./types.js";
@@ -145,9 +146,12 @@ class Reader {
   }
 
   #error(): Error {
-    const type = ERROR_CLASSES.get(this.#item() as string);
+    const className = this.#item() as string;
+    const type = ERROR_CLASSES.get(className);
     const [name, message, stack] = [this.#string(), this.#string(), this.#item()];
-    const error = this.#add<Error>(type ? Reflect.construct(Error, [message], type) : new RemoteError(name, message));
+    const error = this.#add<Error>(
+      type ? Reflect.construct(Error, [message], type) : (registeredError(className, name, message) ?? new RemoteError(name, message)),
+    );
     error.stack = stack as string;
     return this.#properties(this.#properties(error, false));
   }

@@ -1,8 +1,10 @@
 import { types } from "node:util";
 
+import { registeredName } from "../error-classes.js";
 import { RemoteError } from "../errors.js";
 import { DEPTH, ERROR_CLASSES, Tag } from "./javascript.js";
 import { Output, type Path, refusal } from "./output.js";
+import { isDate, isError, isMap, isPlain, isRegExp, isSet } from "./realms.js";
 import { Complex, Duration, Float, ProtobufMessage, Tensor, Time } from "./types.js";
 import type { Names } from "./write.js";
 
@@ -126,14 +128,12 @@ class Writer {
 
   /** Writes an object that holds other values; false if it is none. */
   #container(value: object): boolean {
-    const prototype: unknown = Object.getPrototypeOf(value);
-    const isPlain = prototype === Object.prototype || prototype === null;
-    if (!(isPlain || Array.isArray(value) || value instanceof Map || value instanceof Set || value instanceof Error)) return false;
+    if (!(isPlain(value) || Array.isArray(value) || isMap(value) || isSet(value) || isError(value))) return false;
     if (this.#path.length > DEPTH) throw refusal(this.#path, `nested deeper than ${DEPTH} levels`, "flatten it");
     if (Array.isArray(value)) this.#array(value);
-    else if (value instanceof Map) this.#map(value);
-    else if (value instanceof Set) this.#list(Tag.SET, [...value]);
-    else if (value instanceof Error) this.#error(value);
+    else if (isMap(value)) this.#map(value);
+    else if (isSet(value)) this.#list(Tag.SET, [...value]);
+    else if (isError(value)) this.#error(value);
     else {
       this.#out.byte(Tag.OBJECT);
       this.#properties(value);
@@ -146,8 +146,8 @@ class Writer {
     if (ArrayBuffer.isView(value)) this.#view(value);
     else if (types.isAnyArrayBuffer(value)) this.#binary(value, value[Symbol.toStringTag], new Uint8Array(value));
     else if (value instanceof Time) this.#tagged(Tag.TIME, value.getTime(), value.nanoseconds);
-    else if (value instanceof Date) this.#tagged(Tag.DATE, value.getTime());
-    else if (value instanceof RegExp) this.#tagged(Tag.REGEXP, value.source, value.flags);
+    else if (isDate(value)) this.#tagged(Tag.DATE, value.getTime());
+    else if (isRegExp(value)) this.#tagged(Tag.REGEXP, value.source, value.flags);
     else if (types.isBoxedPrimitive(value)) this.#tagged(Tag.BOXED, value.valueOf());
     else if (value instanceof Duration) this.#tagged(Tag.DURATION, value.nanoseconds);
     else if (value instanceof Complex) this.#tagged(Tag.COMPLEX, value.real, value.imaginary, value.bits);
@@ -197,7 +197,8 @@ class Writer {
 
   #error(error: Error): void {
     const name = String(error.name);
-    const className = !(error instanceof RemoteError) && ERROR_CLASSES.has(name) ? name : undefined;
+    const builtIn = !(error instanceof RemoteError) && ERROR_CLASSES.has(name) ? name : undefined;
+    const className = error.constructor === ERROR_CLASSES.get(name) ? builtIn : (registeredName(error) ?? builtIn);
     this.#tagged(Tag.ERROR, className, name, String(error.message), typeof error.stack === "string" ? error.stack : undefined);
     const hidden = ["cause", "errors"].filter((key) => Object.hasOwn(error, key));
     for (const keys of [hidden, errorFields(error)]) {

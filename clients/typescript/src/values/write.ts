@@ -1,7 +1,10 @@
+import { types } from "node:util";
+
 import { MobulaError } from "../errors.js";
 import { DEPTH, MARKER, NOT_PORTABLE } from "./javascript.js";
 import { Parts, writeJavaScript } from "./javascript-write.js";
 import { describe, Output, type Path, refusal } from "./output.js";
+import { isBytes, isDate, isError, isMap, isPlain } from "./realms.js";
 import { Complex, Duration, ELEMENTS, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "./types.js";
 
 /** A value in its three parts; docs/internals/values.md has the format. */
@@ -116,9 +119,8 @@ class Writer {
     if (this.isExact) this.isExact = this.#isFirst(value) && (named !== undefined || this.#keepsType(value));
     if (named) return this.#named(value, named);
     if (Array.isArray(value)) return this.#within(value, () => this.#list(value));
-    if (value instanceof Map) return this.#within(value, () => this.#map([...value], true));
-    const prototype: unknown = Object.getPrototypeOf(value);
-    if (prototype === Object.prototype || prototype === null) {
+    if (isMap(value)) return this.#within(value, () => this.#map([...value], true));
+    if (isPlain(value)) {
       const all = Object.entries(value);
       const defined = all.filter(([, v]) => v !== undefined);
       if (defined.length < all.length) this.isExact = false;
@@ -139,23 +141,24 @@ class Writer {
   #keepsType(value: object): boolean {
     if (Array.isArray(value)) return Object.values(value).length === value.length; // a hole is found as undefined
     if (ArrayBuffer.isView(value)) return !Buffer.isBuffer(value) && this.#isFirst(value.buffer);
-    if (value instanceof Date) return value instanceof Time;
+    if (isPlain(value)) return true;
+    if (isDate(value)) return value instanceof Time;
     if (value instanceof Tensor) return value.shape.length !== 1;
-    return !(value instanceof Map || value instanceof Error || value instanceof ArrayBuffer || value instanceof SharedArrayBuffer);
+    return !(isMap(value) || isError(value) || types.isAnyArrayBuffer(value));
   }
 
   /** Writes what is one value though JavaScript has it as an object; false if it is none. */
   #scalar(value: object): boolean {
-    if (value instanceof Uint8Array) this.#bytes(value, value);
-    else if (value instanceof ArrayBuffer || value instanceof SharedArrayBuffer) this.#bytes(value, new Uint8Array(value));
+    if (isBytes(value)) this.#bytes(value, value);
+    else if (types.isAnyArrayBuffer(value)) this.#bytes(value, new Uint8Array(value));
     else if (ArrayBuffer.isView(value)) return this.#typedArray(value);
     else if (value instanceof Tensor) this.#array(value, value.dtype, value.shape, value.data);
-    else if (value instanceof Date) this.#time(value);
+    else if (isDate(value)) this.#time(value);
     else if (value instanceof Float) this.#float(value.value, value.bits);
     else if (value instanceof Duration) this.#duration(value.nanoseconds);
     else if (value instanceof Complex) this.#complex(value);
     else if (value instanceof ProtobufMessage) this.#protobuf(value);
-    else if (value instanceof Error) this.#error(value);
+    else if (isError(value)) this.#error(value);
     else return false;
     return true;
   }
@@ -274,8 +277,8 @@ class Writer {
 
   #typedArray(value: ArrayBufferView): boolean {
     for (const [dtype, type] of Object.entries(TYPED_ARRAYS)) {
-      if (value instanceof type) {
-        this.#array(value, dtype as ElementType, [value.length], new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
+      if ((value as Uint8Array)[Symbol.toStringTag] === type.name) {
+        this.#array(value, dtype as ElementType, [(value as Uint8Array).length], new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
         return true;
       }
     }

@@ -1,7 +1,6 @@
 // What generated stubs believe of a module is compared with what it is, before any of its functions runs for them. Its types are gone when it runs: they are
 // known where `mobula-gen --beside` has left its schema.
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 
 import { CONNECT } from "../connect.js";
 import { Declared } from "../declared.js";
@@ -9,6 +8,7 @@ import { MobulaError } from "../errors.js";
 import type { Template } from "../gen/mobula/v1/task_pb.js";
 import type { Schema } from "../gen-schema/schema.js";
 import { schemaFile } from "../modules.js";
+import { requireFrom } from "../package-files.js";
 import type { Session } from "../session.js";
 import type { Finder } from "./find.js";
 
@@ -18,7 +18,7 @@ const SCHEMA_BYTES = 1000 << 10; // with the contract: they go in one frame
 export class Contracts {
   readonly #session: Session;
   readonly #finder: Finder;
-  readonly #resolve = createRequire(`${process.cwd()}/`).resolve;
+  readonly #resolve = requireFrom(`${process.cwd()}/`).resolve;
   readonly #compared = new WeakMap<Template, Promise<void>>();
   readonly #converters = new WeakMap<Template, (args: unknown[]) => void>();
   readonly #schemas = new Map<string, string>(); // as they were when their modules were first called: a later build is not what runs here

@@ -2,10 +2,12 @@ import { pathToFileURL } from "node:url";
 
 import { create, toBinary } from "@bufbuild/protobuf";
 
+import { registeredName } from "../error-classes.js";
 import { MobulaError, RemoteError, TaskError } from "../errors.js";
 import { ErrorKind, type ErrorLink, ErrorLinkSchema, ErrorValueSchema, Execution, ValueFormat, ValueSchema } from "../gen/mobula/v1/value_pb.js";
+import { receivedAs } from "../known-errors.js";
 import { PACKAGE_DIRECTORY } from "../package-files.js";
-import { packErrorFields } from "../values/error-fields.js";
+import { FIELDS_BYTES, packErrorFields } from "../values/error-fields.js";
 import type { Execute } from "./messages.js";
 
 const TEXT_CHARACTERS = 16 << 10; // of a text or a stack: at most 64 KiB
@@ -26,7 +28,7 @@ export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }
     pid: process.pid,
     stack: clip(thrown instanceof Error && !refusal ? stackOf(thrown) : ""),
     hint: refusal ? thrown.hint : hint,
-    chain: refusal ? [] : links(thrown),
+    chain: refusal ? (thrown.code === "WORKER_START" ? links(thrown.cause) : []) : links(thrown),
   });
   return toBinary(ValueSchema, create(ValueSchema, { format: ValueFormat.ERROR, meta: toBinary(ErrorValueSchema, error) }));
 }
@@ -55,20 +57,31 @@ export function errorNames(thrown: unknown): string[] {
 /** Lists an error and its causes, each before its own. */
 function links(thrown: unknown): ErrorLink[] {
   const chain: ErrorLink[] = [];
-  const seen = new Set<unknown>();
-  const add = (one: unknown): number => {
-    if (chain.length >= LINKS || seen.has(one)) return 0;
-    seen.add(one);
-    const causes = one instanceof AggregateError ? one.errors : one instanceof Error && one.cause !== undefined ? [one.cause] : [];
+  const add = (one: unknown, outer: readonly unknown[]): number => {
+    if (chain.length >= LINKS || outer.includes(one)) return 0;
     const link = create(ErrorLinkSchema, { message: clip(one instanceof Error ? one.message : describe(one)), typeName: typeName(one) });
-    const fields = packErrorFields(one);
-    if (fields) link.payload = create(ValueSchema, { format: ValueFormat.MSGPACK, meta: fields.meta, buffers: [...fields.buffers] });
     chain.push(link);
-    for (const cause of causes) link.causes += add(cause);
+    const isAggregate = one instanceof AggregateError && Array.isArray(one.errors);
+    if (isAggregate) for (const inner of one.errors) link.causes += add(inner, [...outer, one]);
+    const errors = link.causes;
+    if (one instanceof Error && one.cause !== undefined) link.causes += add(one.cause, [...outer, one]);
+    addClassAndFields(link, one, isAggregate && link.causes > errors ? { errors } : {});
     return 1;
   };
-  add(thrown);
+  add(thrown, []);
   return chain;
+}
+
+function addClassAndFields(link: ErrorLink, thrown: unknown, more: object): void {
+  const received = thrown instanceof Error ? receivedAs.get(thrown) : undefined;
+  const payload = received?.payload;
+  if (received && (!payload || (payload.refs.length === 0 && toBinary(ValueSchema, payload).length <= FIELDS_BYTES))) {
+    Object.assign(link, { registered: received.registered, payload });
+    return;
+  }
+  if (thrown instanceof Error) link.registered = registeredName(thrown) ?? "";
+  const fields = packErrorFields(thrown, more);
+  if (fields) link.payload = create(ValueSchema, { format: ValueFormat.MSGPACK, meta: fields.meta, buffers: [...fields.buffers] });
 }
 
 function typeName(thrown: unknown): string {

@@ -6,6 +6,7 @@ import { MobulaError } from "../errors.js";
 import { lookUp, names } from "../modules.js";
 import { awaitLoad, runWithin } from "../task.js";
 import { mayWaitFor } from "./imports.js";
+import { needsCompiler, requireCompiled } from "./jest.js";
 import { type Exports, ModuleLoad } from "./module-load.js";
 import { nearestFirst } from "./nearest.js";
 import { importWithVite, needsVite } from "./vitest.js";
@@ -94,7 +95,11 @@ export class Finder {
     const load = new ModuleLoad(file === this.#program);
     this.#loads.set(file, load);
     const specifier = /^\.{0,2}\//.test(module) ? pathToFileURL(file).href : module;
-    load.follow(runWithin(load, () => (needsVite(file) ? importWithVite(file, this.#directory, this.#import) : this.#import(specifier))));
+    const begin = () => {
+      if (needsVite(file)) return importWithVite(file, this.#directory, this.#import);
+      return needsCompiler(file) ? requireCompiled(file) : this.#import(specifier);
+    };
+    load.follow(runWithin(load, begin));
     return load;
   }
 

@@ -1,7 +1,9 @@
 // Node.js does not say what a pending import waits for, so this module reads the imports from the source text. In doubt it assumes a dependency.
 import { existsSync, readFileSync, realpathSync } from "node:fs";
-import { createRequire, isBuiltin } from "node:module";
+import { isBuiltin } from "node:module";
 import { dirname, join, resolve, sep } from "node:path";
+
+import { requireFrom } from "../package-files.js";
 
 const SPECIFIER = /\b(?:from|import|(?:import|require)\s*\()\s*["']([^"'\n]+)["']/g;
 const COMPUTED_IMPORT = /\bimport\s*\((?!\s*["'][^"'\n]*["']\s*[,)])/;
@@ -34,7 +36,7 @@ function sourcesOf(path: string, sources = new Map<string, string>()): Map<strin
 function isLibrary(specifier: string, file: string): boolean {
   const name = /^(@[^/]*\/)?[^/]*/.exec(specifier)?.[0] ?? specifier;
   if (isBuiltin(specifier) || name === "mobula") return true;
-  const directories = createRequire(file).resolve.paths(name) ?? [];
+  const directories = requireFrom(file).resolve.paths(name) ?? [];
   const found = directories.map((directory) => join(directory, name)).find(existsSync);
   return found !== undefined && isInstalled(realpathSync(found));
 }

@@ -20,7 +20,7 @@ import type { Call, Worker } from "./worker.js";
 
 /** Runs one task and sends its outcome to the node. If user code throws, the error is the task's outcome. */
 export async function perform(worker: Worker, call: Call): Promise<void> {
-  const { session } = worker;
+  const { session, setup } = worker;
   const { execute, template } = call;
   const uses: Entry[] = [];
   if (execute.needsPermit && !(await worker.permit.acquire())) return; // the session has ended, so the process exits
@@ -31,6 +31,7 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
   call.gpuIds = worker.gpuIds;
   try {
     call.check();
+    if (setup && !template.name.endsWith(CONNECT)) await setup.ready();
     const code = await codeOf(worker, call);
     const args = await argumentsOf(worker, call);
     worker.contracts.convert(template, args);
@@ -47,7 +48,8 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
     };
     const results = await traced(template.name, execute, attributes, (trace) => {
       call.trace = trace;
-      return runWithin(call, async () => resultsOf(worker, call, await code(...(args as never[]))));
+      const run = async () => resultsOf(worker, call, await code(...(args as never[])));
+      return call.watch(() => runWithin(call, setup ? () => setup.around(call.context, run) : run));
     });
     call.check(); // a cancelled task fails even if it ran to completion
     const encoded: Uint8Array[] = [];
@@ -57,17 +59,20 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
       uses.push(...inside);
       encoded.push(await runWithin(call, () => session.encode(packed)));
     }
+    if (call.stray) throw call.stray.error;
     outcome = { results: encoded, failed: false };
-  } catch (error) {
+  } catch (thrown) {
+    const error = call.stray ? call.stray.error : thrown;
     const hint = await saveForReplay(worker, call, error);
     outcome = { results: [encodeFailure(error, template.name, execute, call.began, hint)], failed: true, errorNames: errorNames(error) };
   }
   call.ended = true;
+  if (worker.isEnding) return;
   if (worker.checkpointer && call.began && template.kind === TemplateKind.METHOD) await worker.checkpointer.save();
   const exitActor = worker.exitingCall === call;
   if (exitActor) await worker.untilLastCall();
   // CUDA keeps the devices that it saw first, and their memory, so the next task needs a new process.
-  const exitWorker = execute.gpus.length > 0 && template.kind === TemplateKind.FUNCTION;
+  const exitWorker = (execute.gpus.length > 0 || worker.retires || setup?.isStuck === true) && template.kind === TemplateKind.FUNCTION;
   worker.leaving ||= exitWorker;
   const done = encodeDone(call.number, { ...outcome, exitActor, exitWorker, waitedNs, runNs: (performance.now() - started) * 1e6 });
   session.enqueue(FrameKind.DONE, done, uses);

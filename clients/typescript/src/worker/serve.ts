@@ -7,11 +7,13 @@ import { RESULT_WINDOW, Session } from "../session.js";
 import { closeTracing, openTracing } from "../tracing.js";
 import type { Finder } from "./find.js";
 import { nameOutput, shortName } from "./output.js";
+import { WorkerSetup } from "./setup.js";
+import { containStrays } from "./strays.js";
 import type { Role } from "./takeover.js";
 import { Worker } from "./worker.js";
 
-/** Opens the session of a worker, and runs the tasks that its node sends until the process exits. */
-export async function serveNode(role: Role, finder: Finder): Promise<void> {
+/** Opens the session of a worker, and runs the tasks that its node sends until the process exits. `setup` is the value of SETUP_VARIABLE. */
+export async function serveNode(role: Role, finder: Finder, setup: string): Promise<void> {
   checkVersion(process.version); // This node may have another Node.js than the driver.
   const connection = { socket: role.socket, secret: role.secret, owned: false, ended: async () => {} };
   const hello = {
@@ -35,12 +37,14 @@ export async function serveNode(role: Role, finder: Finder): Promise<void> {
   const session = await Session.open(connection, hello, {
     work: (kind, payload) => (worker ? worker.take(kind, payload) : early.push([kind, payload])),
     itemCredit: (bytes) => worker?.streamCredit.grant(bytes),
-    ended: () => closeTracing().finally(() => process.exit(0)), // a worker exits when its node does
+    // A worker exits when its node does. If the node has not asked for that, the actor is not disposed of, because it may already run elsewhere.
+    ended: () => worker?.isEnding || closeTracing().finally(() => process.exit(0)),
   });
   await openTracing({ node: session.welcome.nodeId, job: session.welcome.jobId, worker: role.worker });
   reportMetrics(session.welcome.address, role.worker);
   setSession(session);
-  worker = new Worker(session, finder);
+  worker = new Worker(session, finder, setup ? new WorkerSetup(setup, (name) => finder.find(name)) : undefined);
+  containStrays(worker);
   nameOutput(() => shortName(worker?.actorClass ?? ""));
   process.on("SIGTERM", () => worker?.end());
   for (const frame of early) worker.take(...frame);

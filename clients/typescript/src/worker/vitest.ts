@@ -1,9 +1,8 @@
 // vitest compiles TypeScript with Vite inside its own process, so no Node.js option passes that ability on. Workers load such modules with the same Vite.
 import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-
+import { requireFrom } from "../package-files.js";
 import type { Import } from "./find.js";
 
 /** The part of Vite's API that is used here. */
@@ -41,8 +40,8 @@ export async function importWithVite(file: string, directory: string, load: Impo
 }
 
 async function createServer(root: string, load: Import): ReturnType<Vite["createServer"]> {
-  const vitest = createRequire(`${root}/`).resolve("vitest/package.json");
-  const vite = (await load(pathToFileURL(createRequire(vitest).resolve("vite")).href)) as Vite & { default?: Vite };
+  const vitest = requireFrom(`${root}/`).resolve("vitest/package.json");
+  const vite = (await load(pathToFileURL(requireFrom(vitest).resolve("vite")).href)) as Vite & { default?: Vite };
   return (vite.default ?? vite).createServer({
     root,
     configFile: CONFIG_FILES.map((name) => join(root, name)).find(existsSync), // without one, Vite looks for its own

@@ -1,10 +1,12 @@
+import { setMaxListeners } from "node:events";
+
 import { fromBinary } from "@bufbuild/protobuf";
 
 import { MobulaError } from "../errors.js";
 import { ExitSchema, FrameKind, RevokeSchema } from "../gen/mobula/v1/session_pb.js";
 import { type Template, TemplateKind, TemplateSchema } from "../gen/mobula/v1/task_pb.js";
 import type { Session } from "../session.js";
-import type { TaskContext } from "../task.js";
+import { runOutside, type TaskContext } from "../task.js";
 import { closeTracing, type Trace } from "../tracing.js";
 import type { TaskNumber } from "../wire.js";
 import type { Checkpointer } from "./checkpoint.js";
@@ -13,7 +15,11 @@ import type { Finder } from "./find.js";
 import { decodeCancelTask, decodeExecute, type Execute, encodeBlocked, encodeRevoked, encodeUnblocked } from "./messages.js";
 import { Permit } from "./permit.js";
 import { perform } from "./run.js";
+import type { WorkerSetup } from "./setup.js";
 import { decodeConsumed, StreamCredit } from "./stream-credit.js";
+
+const FAILED_CALL_MS = 1000; // how long a call may take to return after a stray error, as after a cancellation
+const CLEAN_UP_MS = 30_000; // It matters only if the node is gone, because a node kills the process earlier.
 
 /** A task in this process, from its arrival to its outcome. */
 export class Call {
@@ -26,6 +32,9 @@ export class Call {
   ended = false;
   /** How many items of its stream have been read. */
   read = 0;
+  /** The stray error that has failed the call. */
+  stray: { readonly error: unknown } | undefined;
+  #abandon: ((error: unknown) => void) | undefined;
   #abort: AbortController | undefined;
   #waits = 0; // the task's current waits
   #asked = false; // the node may not have released the CPU, because the requested object may be ready
@@ -58,8 +67,32 @@ export class Call {
   }
 
   get signal(): AbortSignal {
-    this.#abort ??= new AbortController();
-    return this.#abort.signal;
+    return this.#controller().signal;
+  }
+
+  #controller(): AbortController {
+    if (!this.#abort) {
+      this.#abort = new AbortController();
+      setMaxListeners(0, this.#abort.signal); // Each wait of the task adds a listener.
+    }
+    return this.#abort;
+  }
+
+  /** Runs the call's code. The promise also rejects if the code does not return soon after a stray error. */
+  watch<T>(run: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#abandon = reject;
+      run().then(resolve, reject);
+    });
+  }
+
+  /** Fails the call with a stray error. It returns false if the call has an outcome or has been cancelled already. */
+  fail(error: unknown): boolean {
+    if (this.ended || this.signal.aborted) return false;
+    this.stray = { error };
+    this.cancel("the task has left a rejection unhandled, or an exception uncaught");
+    setTimeout(() => this.#abandon?.(error), FAILED_CALL_MS);
+    return true;
   }
 
   /** Throws if the task was cancelled. */
@@ -69,8 +102,7 @@ export class Call {
 
   /** Tells the task that it was cancelled. */
   cancel(reason: string): void {
-    this.#abort ??= new AbortController();
-    this.#abort.abort(new MobulaError("CANCELLED", reason || "the task was cancelled", { function: this.template.name }));
+    this.#controller().abort(new MobulaError("CANCELLED", reason || "the task was cancelled", { function: this.template.name }));
   }
 
   exitActor(): boolean {
@@ -129,6 +161,7 @@ export class Worker {
   readonly contracts: Contracts;
   readonly streamCredit: StreamCredit;
   readonly permit: Permit;
+  readonly setup: WorkerSetup | undefined;
   /** The actor that lives in this process. */
   actor: object | undefined;
   /** The names of the actor's concurrency groups. */
@@ -143,15 +176,19 @@ export class Worker {
   gpuIds: readonly string[] = [];
   /** Whether the worker starts no more tasks. */
   leaving = false;
+  /** Whether the process exits after its next task, because code that has failed may still be running. An actor keeps its process. */
+  retires = false;
+  /** Whether the clean-up has begun. No outcome is sent afterwards, because a call may have used what was already closed. */
+  isEnding = false;
   readonly #templates = new Map<number, Template>();
   readonly #lanes = new Map<number, Lane>();
   readonly #calls = new Map<string, Call>();
   #running = 0; // in all lanes
-  #ending = false;
   #wakeLastCall: (() => void) | undefined;
 
-  constructor(session: Session, finder: Finder) {
+  constructor(session: Session, finder: Finder, setup: WorkerSetup | undefined) {
     this.session = session;
+    this.setup = setup;
     this.finder = finder;
     this.contracts = new Contracts(session, finder);
     this.streamCredit = new StreamCredit(session);
@@ -198,17 +235,21 @@ export class Worker {
     if (this.#running > 1) await new Promise<void>((resolve) => (this.#wakeLastCall = resolve));
   }
 
-  /** Disposes of the actor, if there is one, and then exits the process. The node sends both Exit and SIGTERM, so only the first call counts. */
+  /** Disposes of the actor, tears the set-up down, and exits the process. The node sends both Exit and SIGTERM, so only the first call counts. */
   end(): void {
-    if (this.#ending) return;
-    this.#ending = true;
+    if (this.isEnding) return;
+    this.isEnding = true;
+    this.leaving = true;
+    for (const call of this.#calls.values()) call.cancel("the worker is stopping");
+    setTimeout(() => process.exit(0), CLEAN_UP_MS);
     const actor = this.actor as Partial<Disposable & AsyncDisposable> | undefined;
     this.actor = undefined;
     const dispose = async () => {
       await (actor?.[Symbol.asyncDispose] ?? actor?.[Symbol.dispose])?.call(actor);
     };
-    dispose()
-      .catch((error: unknown) => console.error(error))
+    runOutside(dispose)
+      .catch((error: unknown) => console.error(`The dispose method of ${this.actorClass} has failed:`, error))
+      .then(() => this.setup?.tearDown())
       .then(closeTracing)
       .finally(() => process.exit(0));
   }
@@ -255,15 +296,21 @@ export class Worker {
       if (call.ended) continue;
       lane.running++;
       this.#running++;
-      perform(this, call).finally(() => {
+      perform(this, call).then(() => {
         lane.running--;
         if (--this.#running === 1) this.#wakeLastCall?.();
         this.#calls.delete(key(call.number));
         if (call.template.kind === TemplateKind.ACTOR) this.#openActor(lane, call.template);
         this.#go(lane);
-      });
+      }, crash);
     }
   }
+}
+
+/** Exits as Node.js does after an error that nothing has caught. */
+export function crash(error: unknown): never {
+  console.error(error);
+  process.exit(1);
 }
 
 function key(number: TaskNumber): string {

@@ -1,0 +1,62 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { inspect } from "node:util";
+
+import * as mobula from "../src/index.js";
+import * as app from "./application.js";
+import { installPackage, testNode } from "./cluster.js";
+import { eventually } from "./framework.js";
+
+const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
+const config: app.Config = { log: join(directory, "log"), password: "secret", since: new Date(5), outage: join(directory, "outage") };
+const log = () => readFileSync(config.log, "utf8");
+
+before(() => testNode({ numCpus: 1, setup: app.services.with(config) }));
+after(async () => {
+  await mobula.shutdown();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+test("a failed set-up is torn down, fails calls with its error, and is tried again", async () => {
+  writeFileSync(config.outage, "");
+  await assert.rejects(app.double.call(1), (error: mobula.MobulaError) => {
+    assert.deepEqual([error.code, error.execution, error.cause instanceof app.TooLong], ["WORKER_START", "not executed", true]);
+    return /^the set-up .*application\.js#services has failed: TooLong: the limit is 9$/.test(error.message);
+  });
+  assert.equal(log(), "second first ");
+  rmSync(config.outage);
+  await eventually("a call succeeds", () => app.double.call(1).catch(() => false));
+});
+
+test("a set-up runs once with its configuration, and its middleware surrounds tasks", async () => {
+  await assert.rejects(app.double.call(-1), /negative/, "middleware cannot hide an error");
+  const seen = await app.inspect.call();
+  assert.deepEqual([seen.config, seen.setups], [config, 1]);
+  assert.equal(seen.calls.slice(-6).join(), "outer double,inner double,inner saw an error,outer saw an error,outer inspect,inner inspect");
+  assert.doesNotMatch(seen.variables, /SETUP/);
+  await assert.rejects(app.pair.call(1), /middleware returned without calling next/);
+});
+
+test("a set-up that is used wrongly says what to do", async () => {
+  assert.throws(() => app.services.get(), /call get\(\) inside a task/);
+  assert.throws(() => app.services.with({ ...config, password: "x".repeat(1 << 16) }), /the limit is 65536/);
+  assert.throws(() => app.services.with({ ...config, password: app.double.remote(1) as never }), {
+    message: /^the configuration\.password is a Ref/,
+  });
+  assert.equal(inspect(app.services.with(config)), "ConfiguredSetup {}");
+});
+
+test("at shutdown, an actor is disposed of before its worker's set-up is torn down", async () => {
+  if (process.env.MOBULA_TEST_REMOTE) installPackage(join(directory, "node_modules", "mobula")); // Workers import the package from where they start.
+  const journal = app.Journal.options({ workingDir: directory }).remote(config.log);
+  await journal.add.call("disposed");
+  writeFileSync(config.log, "");
+  await mobula.shutdown();
+  // The worker of the tasks writes to the same file.
+  await eventually(log, () => /disposed.*second.*first/.test(log()) && log().split("first").length > 2);
+  assert.ok(journal, "its handle was kept");
+  await assert.rejects(mobula.init({ setup: app.services as never }), /pass mySetup\.with\(config\)/);
+});
