@@ -41,12 +41,18 @@ function newcomer(t: TestContext): { directory: string; sh: Shell } {
 
 /** Does what the guide says, block by block, and compares what is printed. */
 async function followGuide(directory: string, sh: Shell, packages: string): Promise<void> {
-  const guide = readFileSync(join(CHECKOUT, "docs", "typescript", "README.md"), "utf8").replace(FROM_CHECKOUT, packages);
-  for (const [, text = "", file = ""] of guide.matchAll(/```ts\n(\/\/ (\S+)[\s\S]*?)```/g)) writeFileSync(join(directory, file), text);
+  const page = (name: string) => readFileSync(join(CHECKOUT, "docs", "typescript", name), "utf8");
+  const guide = page("README.md").replace(FROM_CHECKOUT, packages);
+  const save = (text: string) => writeFileSync(join(directory, /^\/\/ (\S+)/.exec(text)?.[1] ?? assert.fail(`no file is named in ${text}`)), text);
+  for (const [, text = ""] of page("reference.md").matchAll(/```ts\n([\s\S]*?)```/g)) save(text); // The guide's commands compile these too.
   let compared = 0;
-  for (const [, language, text = "", output] of guide.matchAll(/```(sh|js|python)\n([\s\S]*?)```\n(?:```text\n([\s\S]*?)```)?/g)) {
-    if (language !== "sh") writeFileSync(join(directory, language === "js" ? "main.js" : "main.py"), text);
-    const printed = await sh(language === "sh" ? text : language === "js" ? "node main.js" : '"$MOBULA_PYTHON" main.py');
+  for (const [, language, text = "", output] of guide.matchAll(/```(sh|ts|python)\n([\s\S]*?)```\n(?:```text\n([\s\S]*?)```)?/g)) {
+    if (language === "ts") {
+      save(text);
+      continue;
+    }
+    if (language === "python") writeFileSync(join(directory, "main.py"), text);
+    const printed = await sh(language === "sh" ? text : '"$MOBULA_PYTHON" main.py');
     if (output === undefined && language === "sh") continue;
     assert.equal(printed, output, text);
     compared++;
