@@ -25,10 +25,15 @@ shows as well as computing. --folded prints it for flamegraph.pl and speedscope,
 
 It works for Go and Python workers, and needs neither root nor ptrace.
 
+--pprof merges the CPU or heap profiles of the Go workers into one file for "go tool pprof". Such a
+profile covers each selected worker as a whole. A CPU profile needs --duration.
+
   mobula stack
   mobula stack 0c6e2a19b1f94d7700000000000000a3
   mobula stack --function train --duration 10s
-  mobula stack --job 5be0c38e3b0a4f72a1d3c0ffee000001 --duration 30s --folded > job.folded`
+  mobula stack --job 5be0c38e3b0a4f72a1d3c0ffee000001 --duration 30s --folded > job.folded
+  mobula stack --pprof cpu --duration 10s --output cpu.pprof
+  mobula stack --pprof heap --output heap.pprof`
 
 const (
 	// profileMax is the longest profile that a node takes.
@@ -41,6 +46,7 @@ const (
 type stackOptions struct {
 	target              target
 	job, node, function string
+	pprof, output       string
 	duration            time.Duration
 	folded, json        bool
 }
@@ -52,7 +58,7 @@ func newStack() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, badID := parseID("argument", strings.Join(args, ""))
 			job, badJob := parseJobPrefix("--job", o.job)
-			if err := cmp.Or(badID, badJob, o.check()); err != nil {
+			if err := cmp.Or(badID, badJob, o.check(), o.checkPprof()); err != nil {
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
 			o.target.timeout = callTimeout + o.duration
@@ -60,6 +66,9 @@ func newStack() *cobra.Command {
 				r, err := o.sample(ctx, c, id, job)
 				if err != nil {
 					return err
+				}
+				if o.pprof != "" {
+					return o.writePprof(cmd, r)
 				}
 				return o.print(cmd, r, len(id) > 0)
 			})
@@ -72,6 +81,8 @@ func newStack() *cobra.Command {
 	f.StringVar(&o.function, "function", "", "show only tasks whose function name contains this `text`")
 	f.DurationVar(&o.duration, "duration", 0, "take a profile of this length, at most 1m (default: show the current stacks)")
 	f.BoolVar(&o.folded, "folded", false, "print the profile as folded stacks")
+	f.StringVar(&o.pprof, "pprof", "", "merge the Go workers' profiles of this `kind`, cpu or heap")
+	f.StringVarP(&o.output, "output", "o", "", "the `file` that --pprof writes")
 	f.BoolVar(&o.json, "json", false, "print JSON")
 	return cmd
 }
@@ -98,6 +109,7 @@ func (o *stackOptions) sample(ctx context.Context, c *agent.Client, id []byte, p
 	}
 	for _, q := range []*mobulav1.SampleStacksRequest{{ActorId: id}, {TaskId: id}, {WorkerId: id}} {
 		q.JobId, q.NodeId, q.Function, q.DurationMs = job, node, o.function, uint32(o.duration.Milliseconds())
+		q.Pprof = pprofKinds[o.pprof]
 		r, err = c.SampleStacks(ctx, q)
 		if refusal, ok := errors.AsType[*agent.APIError](err); !ok || !refusal.NotFound() {
 			break

@@ -1,9 +1,13 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/pprof/profile"
 
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
@@ -41,6 +45,17 @@ func TestAGoProgramIsInspectedAndStopped(t *testing.T) {
 	if rows := strings.Split(must(t, at("stack", "--duration", "100ms")...), "\n"); len(rows) != 3 || !slices.Equal(strings.Fields(rows[1])[:2], []string{"100", "100"}) {
 		t.Errorf("the profile of tasks that wait in one function is %q", rows)
 	}
+	for kind, flags := range map[string][]string{"cpu": {"--pprof", "cpu", "--duration", "50ms"}, "inuse_space": {"--pprof", "heap"}} {
+		file := filepath.Join(t.TempDir(), "profile")
+		must(t, at(append([]string{"stack", "--output", file}, flags...)...)...)
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if p, err := profile.ParseData(data); err != nil || p.SampleType[len(p.SampleType)-1].Type != kind {
+			t.Errorf("stack %v writes %v: %v", flags, p, err)
+		}
+	}
 	if text := must(t, at("memory")...); !strings.Contains(text, "example.big") || !strings.Contains(text, "driver") {
 		t.Errorf("memory shows\n%s", text)
 	}
@@ -67,6 +82,7 @@ func TestMistakesInInspectingAreSaid(t *testing.T) {
 	for args, want := range map[string]string{
 		"stack 12": "want an id", "stack --folded": "needs --duration", "stack --duration 2m": "want from 1ms to 1m", "memory --limit 0": "from 1 to",
 		"stop": "give the id of one job", "kill xyz": "want an id", "logs --grep x node.log": "takes no argument", "logs --job x": "want the id of a job",
+		"stack --pprof cpu -o x": "needs --duration", "stack --pprof heap": "needs --output", "stack --pprof block -o x": "want cpu or heap",
 		"task": "give the id of one task", "task-stream --last=-1s": "negative", "summary 12 --all": "cannot be combined", "list tasks --actor 12": "want an id",
 	} {
 		if r := execute(t, strings.Fields(args)...); r.code != exitUsage || !strings.Contains(r.stderr, want) {

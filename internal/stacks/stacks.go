@@ -80,30 +80,45 @@ func Serve(l net.Listener, take func() Snapshot) {
 
 // Read returns a snapshot of a worker. If the worker does not answer before ctx is done, the error is that of ctx.
 func Read(ctx context.Context, worker id.Worker) (*Snapshot, error) {
-	if !supported {
-		return nil, errors.New("stacks and profiles are not available on macOS or with the portable back end")
+	s := new(Snapshot)
+	if err := ask(ctx, address(worker), nil, s); err != nil {
+		return nil, err
 	}
-	c, err := new(net.Dialer).DialContext(ctx, "unix", address(worker))
+	return s, nil
+}
+
+// ask connects to a socket of a worker, sends the request unless it is nil, and decodes the answer.
+func ask(ctx context.Context, address string, request, answer any) error {
+	if !supported {
+		return errors.New("stacks and profiles are not available on macOS or with the portable back end")
+	}
+	c, err := new(net.Dialer).DialContext(ctx, "unix", address)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT):
-		return nil, ErrUnsupported
+		return ErrUnsupported
 	case errors.Is(err, syscall.EAGAIN) || errors.Is(err, context.DeadlineExceeded): // With EAGAIN, earlier connections fill its backlog.
 		<-ctx.Done()
-		return nil, ctx.Err()
+		return ctx.Err()
 	case err != nil:
-		return nil, err
+		return err
 	}
 	defer c.Close() //nolint:errcheck // It is only read.
 	if err := peercred.Check(c, os.Geteuid()); err != nil {
-		return nil, err
+		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })() // Closing interrupts the read.
-	s := new(Snapshot)
-	if err := json.NewDecoder(io.LimitReader(c, snapshotBytesMax)).Decode(s); err != nil {
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		return nil, fmt.Errorf("read the stacks: %w", err)
+	if request != nil {
+		err = json.NewEncoder(c).Encode(request)
 	}
-	return s, nil
+	if err == nil {
+		err = json.NewDecoder(io.LimitReader(c, snapshotBytesMax)).Decode(answer)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	default:
+		return fmt.Errorf("read the answer: %w", err)
+	}
 }

@@ -218,7 +218,7 @@ func (in *inspector) SampleTargets(r *mobulav1.SampleStacksRequest) []stateapi.S
 
 // neededFit returns how well a worker of a job must fit a request to be sampled.
 func neededFit(r *mobulav1.SampleStacksRequest, j *job) int {
-	profile := r.GetDurationMs() > 0
+	profile := r.GetDurationMs() > 0 || r.GetPprof() != mobulav1.PprofKind_PPROF_KIND_UNSPECIFIED
 	switch {
 	case len(r.GetTaskId()) > 0 || r.GetFunction() != "" && (!profile || !callsFunction(j, r.GetFunction())):
 		return fitRunning

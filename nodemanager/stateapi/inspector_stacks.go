@@ -47,7 +47,7 @@ type SampleTarget struct {
 // SampleStacks implements mobulav1.InspectServiceServer.
 func (in *Inspector) SampleStacks(ctx context.Context, r *mobulav1.SampleStacksRequest) (*mobulav1.SampleStacksResponse, error) {
 	n, err := in.server.attached()
-	if err := cmp.Or(err, checkSelection(r)); err != nil {
+	if err := cmp.Or(err, checkSelection(r), checkPprof(r)); err != nil {
 		return nil, err
 	}
 	duration := time.Duration(r.GetDurationMs()) * time.Millisecond
@@ -56,7 +56,7 @@ func (in *Inspector) SampleStacks(ctx context.Context, r *mobulav1.SampleStacksR
 	}
 	q := proto.CloneOf(r)
 	q.Local = true
-	parts, coverage, err := collect(ctx, n, fanOut{local: r.GetLocal(), node: r.GetNodeId(), takes: duration + answerTimeout + blockedTimeout},
+	parts, coverage, err := collect(ctx, n, fanOut{local: r.GetLocal(), node: r.GetNodeId(), takes: duration + patience(r)},
 		func() (*mobulav1.SampleStacksResponse, error) { return in.sampleWorkers(ctx, n, r, duration) },
 		with(mobulav1.InspectServiceClient.SampleStacks, q))
 	if err != nil {
@@ -88,6 +88,7 @@ func mergeStacks(parts []part[*mobulav1.SampleStacksResponse]) *mobulav1.SampleS
 			}
 		}
 	}
+	limitPprof(resp.Workers, pprofAnswerBytes)
 	resp.Profile, resp.Truncated = p.folded(), resp.Truncated || p.truncated
 	return resp
 }
@@ -104,6 +105,9 @@ func (in *Inspector) sampleWorkers(ctx context.Context, n *Node, r *mobulav1.Sam
 	defer cancel()
 	defer context.AfterFunc(n.Peers.ctx, cancel)() // A profile must not delay the node's exit.
 	targets := n.Inspect.SampleTargets(r)
+	if wantsPprof(r) {
+		return readPprof(ctx, n.ID, targets, duration)
+	}
 	resp := &mobulav1.SampleStacksResponse{Truncated: len(targets) > sampledWorkersMax}
 	targets = targets[:min(len(targets), sampledWorkersMax)]
 	p, samplers := new(profile), make([]*sampler, len(targets))

@@ -314,7 +314,7 @@ func binaryOnlyWires(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/autoscaler", "services/dashboard", "services/gateway", "services/gateway/relay", "services/httpapi", "services/metrics", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
+			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/autoscaler", "services/dashboard", "services/gateway", "services/gateway/relay", "services/httpapi", "services/metrics", "services/profiles", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
 			plugged := slices.Contains([]string{"agent/cluster", "agent/doctor", "agent/fault", "agent/raynode", "gen/mobula/cluster/v1", "gen/mobula/servers/v1"}, dir) // by the binary, so that no embedded node links them
 			// The Jobs API has a server, a client, and their messages.
 			jobs := slices.Contains([]string{"services/jobs", "services/jobs/client", "services/jobs/submission"}, dir)

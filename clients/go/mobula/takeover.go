@@ -102,6 +102,10 @@ func runWorker(child *takeover.Child) error {
 		defer l.Close() //nolint:errcheck // It only stops Serve.
 		go stacks.Serve(l, w.Stacks)
 	}
+	if l, err := stacks.ListenPprof(ctx, child.Worker); err == nil { // Likewise.
+		defer l.Close() //nolint:errcheck // It only stops ServePprof.
+		go stacks.ServePprof(l)
+	}
 	terminate := make(chan os.Signal, 1)
 	signal.Notify(terminate, syscall.SIGTERM)
 	s, err := session.Open(ctx, child.Conn(), session.Config{
