@@ -142,6 +142,7 @@ nav:
       - Go:
           - go/README.md
           - go/codegen.md
+          - go/runtime.md
       - TypeScript:
           - typescript/README.md
           - typescript/examples.md
