@@ -65,7 +65,8 @@ conda-program = tools/cached.sh $(1) '' \
 DEBIAN_slurm := munge slurmctld slurmd slurm-client uuid-runtime
 DEBIAN_deploy := prometheus systemd
 DEBIAN_gvisor := runsc
-.bin/slurm.built .bin/deploy.built .bin/gvisor.built: .bin/%.built: tools/unpack-debian.sh
+DEBIAN_postgres := postgresql
+.bin/slurm.built .bin/deploy.built .bin/gvisor.built .bin/postgres.built: .bin/%.built: tools/unpack-debian.sh
 	@echo "==> unpack Debian's $(DEBIAN_$*) (once)"
 	@tools/unpack-debian.sh .bin/$* $(DEBIAN_$*)
 	@touch $@

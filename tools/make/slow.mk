@@ -145,6 +145,11 @@ slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with tw
 deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd units and the Prometheus rules with those systems' tools. It needs Debian.
 	@$(GO_LONG_TEST) ./tests/deploy -tools "$(CURDIR)/.bin/deploy"
 
+.PHONY: postgres-test
+postgres-test: .bin/gotestsum.built .bin/postgres.built ## Test examples/postgres on two nodes, with Debian's PostgreSQL server. It needs Debian.
+	@cd examples/postgres && go mod tidy -diff && go tool mobula-gen check ./... && go vet -tags postgres .
+	@cd examples/postgres && $(GO_LONG_TEST) -tags postgres . -unpacked "$(CURDIR)/.bin/postgres"
+
 .PHONY: gvisor-test
 gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.
 	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m slow tests/gvisor/test_gvisor.py
