@@ -142,9 +142,11 @@ nav:
       - Go:
           - go/README.md
           - go/codegen.md
+          - go/runtime.md
       - TypeScript:
           - typescript/README.md
           - typescript/examples.md
+          - typescript/reference.md
           - typescript/nextjs.md
       - Calls between languages:
           - concepts/languages.md

@@ -65,7 +65,8 @@ conda-program = tools/cached.sh $(1) '' \
 DEBIAN_slurm := munge slurmctld slurmd slurm-client uuid-runtime
 DEBIAN_deploy := prometheus systemd
 DEBIAN_gvisor := runsc
-.bin/slurm.built .bin/deploy.built .bin/gvisor.built: .bin/%.built: tools/unpack-debian.sh
+DEBIAN_postgres := postgresql
+.bin/slurm.built .bin/deploy.built .bin/gvisor.built .bin/postgres.built: .bin/%.built: tools/unpack-debian.sh
 	@echo "==> unpack Debian's $(DEBIAN_$*) (once)"
 	@tools/unpack-debian.sh .bin/$* $(DEBIAN_$*)
 	@touch $@
@@ -127,7 +128,7 @@ python: build .venv/built ## Create .venv with the Python client as an editable 
 .PHONY: typescript
 typescript: clients/typescript/dist/index.js ## Build the TypeScript client into clients/typescript/dist.
 
-clients/typescript/dist/index.js: clients/typescript/node_modules/.built $(shell find clients/typescript/src clients/typescript/tsconfig*.json)
+clients/typescript/dist/index.js: clients/typescript/node_modules/.built $(shell find clients/typescript/src clients/typescript/commonjs.js clients/typescript/tsconfig*.json)
 	@echo "==> tsc: clients/typescript"
 	@npm --prefix clients/typescript run --silent build
 	@touch $@

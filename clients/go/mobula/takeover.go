@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/signal"
 	"runtime"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
@@ -85,25 +88,35 @@ func runWorker(child *takeover.Child) error {
 		return err
 	}
 	ctx := context.Background()
-	tracer, err := telemetry.Open(ctx, telemetry.Config{Role: "worker", InstallGlobal: true, NodeID: child.Node, JobID: child.Job, WorkerID: child.Worker})
-	if err != nil {
-		core.Warn("tracing is off: " + err.Error())
-	}
-	w := worker.New()
+	w, rt := worker.New(), &core.Runtime{AnyRef: anyRef}
+	w.WhenSetUp(func() {
+		tracer, err := telemetry.Open(ctx, telemetry.Config{
+			Role: "worker", UseGlobal: true, InstallGlobal: true, NodeID: child.Node, JobID: child.Job, WorkerID: child.Worker,
+		})
+		if err != nil {
+			core.Warn("tracing is off: " + err.Error())
+		}
+		rt.Tracer.Store(tracer)
+	})
 	if l, err := stacks.Listen(ctx, child.Worker); err == nil { // Otherwise the node reports that the worker gives no stacks.
 		defer l.Close() //nolint:errcheck // It only stops Serve.
 		go stacks.Serve(l, w.Stacks)
 	}
-	var metrics *usermetrics.Report
+	if l, err := stacks.ListenPprof(ctx, child.Worker); err == nil { // Likewise.
+		defer l.Close() //nolint:errcheck // It only stops ServePprof.
+		go stacks.ServePprof(l)
+	}
+	terminate := make(chan os.Signal, 1)
+	signal.Notify(terminate, syscall.SIGTERM)
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{
 			Build: Version(), Role: mobulav1.Role_ROLE_WORKER, Secret: child.Secret[:], Language: mobulav1.Language_LANGUAGE_GO,
 			LanguageVersion: runtime.Version(), Program: os.Args[0], Functions: core.Infos(), WorkerId: child.Worker[:], UsesPermits: true,
+			CleansUp: true,
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {
-			metrics = usermetrics.Open(s.Welcome().GetAddress(), child.Worker.String())
-			rt := &core.Runtime{Session: s, Tracer: tracer, Worker: w, Metrics: metrics, AnyRef: anyRef}
+			rt.Session, rt.Worker, rt.Metrics = s, w, usermetrics.Open(s.Welcome().GetAddress(), child.Worker.String())
 			s.SetOwner(rt)
 			w.Attach(rt)
 			core.Enter(rt)
@@ -112,12 +125,37 @@ func runWorker(child *takeover.Child) error {
 	if err != nil {
 		return fmt.Errorf("worker: %w", err)
 	}
+	terminated := false
 	select {
 	case <-s.Done():
 	case <-w.Exiting():
+	case <-terminate:
+		terminated = true
 	}
-	metrics.Close()
-	end, cancel := context.WithTimeout(ctx, closeTimeout)
+	if terminated || askedToExit(w) { // Otherwise the node is lost, and another node may already run the actors.
+		w.Shutdown()
+	}
+	rt.Metrics.Close()
+	end, cancel := context.WithTimeout(ctx, spanTimeout)
 	defer cancel()
-	return tracer.Close(end)
+	err = rt.Tracer.Load().Close(end)
+	if terminated && !askedToExit(w) && !gotest.Covered() { // The node reports the signal as the reason for the exit.
+		signal.Reset(syscall.SIGTERM)
+		if syscall.Kill(os.Getpid(), syscall.SIGTERM) == nil {
+			<-time.After(time.Second)
+		}
+	}
+	return err
+}
+
+// spanTimeout is how long a worker that exits waits for the export of its spans.
+const spanTimeout = 2 * time.Second
+
+func askedToExit(w *worker.Worker) bool {
+	select {
+	case <-w.Exiting():
+		return true
+	default:
+		return false
+	}
 }

@@ -10,7 +10,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"os"
 	"sync"
 	"time"
 
@@ -22,14 +21,19 @@ import (
 
 // Worker runs the calls that its node sends.
 type Worker struct {
-	rt     *core.Runtime
-	gpus   gpus
-	permit permit
+	rt      *core.Runtime
+	gpus    gpus
+	permit  permit
+	threads *threads // nil in a shared worker, and if the user has set GOMAXPROCS
+
+	setup   core.WorkerSetup // nil if the program has no set-up function
+	onSetUp func()
 
 	mu             sync.Mutex // guards the fields below
 	templates      map[uint32]*template
 	lanes          map[uint32]*lane
 	actors         map[id.Actor]*actor
+	closing        map[id.Actor]*closure // the actors whose Close has not returned
 	calls          map[uint64]*call
 	busy           calls // running calls that hold their CPUs
 	substitutes    calls // running calls that have released their CPUs for anonymous gets; see block.go
@@ -38,6 +42,7 @@ type Worker struct {
 	warned         bool  // the warning about anonymous gets was printed
 	tick           int64 // counts the checks for long waits; see longwait.go
 	leaving        bool  // the worker has told the node that it starts no more calls
+	silent         bool  // the worker is shutting down, and sends no more outcomes
 	ticking        bool  // another check is scheduled
 
 	itemsUsed, itemsGranted uint64        // bytes of stream items
@@ -98,7 +103,8 @@ type call struct {
 func New() *Worker {
 	return &Worker{
 		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
-		calls: make(map[uint64]*call), exit: make(chan struct{}),
+		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}), threads: newThreads(),
+		setup: core.SetupOr(nil),
 	}
 }
 
@@ -107,6 +113,13 @@ func (w *Worker) Attach(rt *core.Runtime) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.rt, w.itemsGranted = rt, cmp.Or(rt.Session.Welcome().GetItemCreditBytes(), math.MaxUint64)
+}
+
+// WhenSetUp calls f once the program's set-up functions have succeeded, or at once if it has none. It must be called before frames arrive.
+func (w *Worker) WhenSetUp(f func()) {
+	if w.onSetUp = f; w.setup == nil {
+		f()
+	}
 }
 
 // Exiting is closed when the node has asked the worker to exit, or a task with GPUs has finished.
@@ -254,46 +267,6 @@ func (w *Worker) runLane(l *lane) {
 
 // flush sends the appended outcomes. It ignores errors, because a failed connection stops the process anyway.
 func (w *Worker) flush() { _ = w.rt.Session.Flush() }
-
-// dropActor forgets an actor, and closes it if it has a Close method.
-func (w *Worker) dropActor(aid id.Actor) {
-	gone := &cancelled{reason: fmt.Sprintf("actor %v has ended", aid)}
-	w.mu.Lock()
-	a := w.actors[aid]
-	delete(w.actors, aid)
-	if a != nil {
-		delete(w.lanes, a.lane) // the node may use the number again while calls of the actor still run
-	}
-	var cancels []context.CancelCauseFunc
-	for _, c := range w.calls {
-		if string(c.frame.GetActorId()) != string(aid[:]) {
-			continue
-		}
-		c.stopped = gone
-		if c.cancel != nil {
-			cancels = append(cancels, c.cancel)
-		}
-	}
-	w.mu.Unlock()
-	for _, cancel := range cancels {
-		cancel(gone)
-	}
-	if a == nil {
-		return
-	}
-	if c, ok := a.state.(interface{ Close() error }); ok {
-		go func() {
-			defer func() {
-				if v := recover(); v != nil {
-					fmt.Fprintf(os.Stderr, "mobula: Close of actor %v panicked: %v\n", aid, v)
-				}
-			}()
-			if err := c.Close(); err != nil {
-				fmt.Fprintf(os.Stderr, "mobula: Close of actor %v: %v\n", aid, err)
-			}
-		}()
-	}
-}
 
 // cancel cancels the context of a running call. A call that has not started runs with a cancelled context.
 func (w *Worker) cancel(handle uint64, reason string) {
