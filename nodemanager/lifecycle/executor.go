@@ -257,3 +257,6 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 		l.sched.Requeue(&t.Sched, true, verdict.Isolate, l.now)
 	}
 }
+
+// RunsLeftover reports whether a run is a call that continues in the executor although its actor's incarnation has ended.
+func (x *Executor) RunsLeftover(run uint64) bool { return x.leftovers[run] }

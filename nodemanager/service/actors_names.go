@@ -35,16 +35,16 @@ func (ab *actorTable) listNames(ctx context.Context, s *session, q *mobulav1.Lis
 // claimName records an actor, and so claims its name if it has one, before the constructor runs. If no answer comes in time, the actor fails. Its death is
 // recorded after its claim, so a late grant of the name is released again.
 func (ab *actorTable) claimName(a *actor) {
-	ab.claim(a, ab.limitClaim(a, ab.limits.claim, ab.recorder.TimeoutError), false)
+	ab.claim(a, limitClaim(ab.loop, a, ab.limits.claim, ab.recorder.TimeoutError), false)
 }
 
 // limitClaim starts the timer that fails an actor whose name is still undecided.
-func (ab *actorTable) limitClaim(a *actor, limit time.Duration, why func() *mobulav1.ErrorValue) *time.Timer {
+func limitClaim(el *eventLoop, a *actor, limit time.Duration, why func() *mobulav1.ErrorValue) *time.Timer {
 	return time.AfterFunc(limit, func() {
-		ab.loop.locked(func() {
-			if !ab.loop.closing() {
-				ab.lifecycle.NameTimedOut(&a.Actor, why(), ab.loop.now())
-				ab.loop.applyLifecycleEffects()
+		el.locked(func() {
+			if !el.closing() {
+				el.lifecycle.NameTimedOut(&a.Actor, why(), el.now())
+				el.applyLifecycleEffects()
 			}
 		})
 	})
@@ -100,7 +100,7 @@ func (ab *actorTable) onClaimAnswered(a *actor, r *mobulav1.CommandResult, faile
 	}
 	if !searched { // The holder's node may be lost, and then the search takes longer than a claim.
 		late.Stop()
-		late = ab.limitClaim(a, ab.limits.claim+lookupTimeout(ab.shared), a.holderUnreachable)
+		late = limitClaim(ab.loop, a, ab.limits.claim+lookupTimeout(ab.shared), a.holderUnreachable)
 	}
 	ab.resolver.findHolder(a.job, &mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
 		if !decide() {

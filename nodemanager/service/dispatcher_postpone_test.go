@@ -51,6 +51,7 @@ func TestACallWithALostArgumentDoesNotKeepItsActorFromTheReconstruction(t *testi
 			other.result(needed, 0)
 
 			again := c.worker("middle") // The job has stayed on that node.
+			expect[*mobulav1.Freed](again)
 			again.done(again.executes(producer), "reconstructed")
 			if got := text(host.executes(waiting).GetResolved()[0].GetValue()); got != "reconstructed" {
 				t.Errorf("the argument is %q", got)

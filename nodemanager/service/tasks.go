@@ -248,6 +248,13 @@ func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
 		ts.fail(t, j.ExitError())
 		return
 	}
+	if t.parent == 0 && t.submittedByDeadActor(m.GetParent()) {
+		ts.fail(t, &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: t.tmpl.name + " was not started, because the actor that has submitted it had died",
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		})
+		return
+	}
 	if e := ts.holdArgs(s, t, m); e != nil {
 		ts.fail(t, e)
 		return

@@ -73,3 +73,9 @@ func (ts *taskTable) runsForDetached(w *worker) bool {
 		return s.task != nil && s.task.worker() == w && !s.task.StopsWithDriver()
 	})
 }
+
+// submittedByDeadActor reports whether a function task comes from a call that has outlasted its actor in a shared process. Nothing would ever
+// mark that task as an orphan. handle is the parent that the task has named.
+func (t *task) submittedByDeadActor(handle uint64) bool {
+	return t.from.worker != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.from.worker.RunsLeftover(handle)
+}

@@ -17,7 +17,7 @@ import (
 const upwardLinksMax = 41
 
 // unlinkedFields lists the interfaces and functions in components that lead neither to another component nor to Node.
-var unlinkedFields = []string{"cycleFinder.serve", "eventLoop.stop", "peerLinks.channels", "workerTable.pool"}
+var unlinkedFields = []string{"cycleFinder.serve", "eventLoop.stop", "jobFollower.stopWatch", "peerLinks.channels", "workerTable.pool"}
 
 // linkGraph has the links between the components. A component is named by its field in Node.
 type linkGraph struct {

@@ -36,7 +36,7 @@ var Causes = []*Cause{
 		lostTheOwnerOfItsAncestor,
 	},
 	{"the owner and the host both write an actor's record", "7", []Symptom{wrongRecord}, runsAwayFromItsOwner},
-	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails}, runsAwayFromItsOwner},
+	{"a lookup asks an owner that has released the actor", "7", []Symptom{lookupFails, callFails}, asksAnOwnerWithoutTheActor},
 	{"the driver's node takes an actor over from a live owner", "7", []Symptom{heldActorStops, callFails}, wasCutOffFromItsDriver},
 	{"a handle from get-if-exists depends on other nodes", "7", []Symptom{callFails}, wasCutOffDuringGetIfExists},
 	{"a fence outlives its nodes", "7", []Symptom{leftInRecords}, func(_ *history, v *violation) bool { return strings.HasSuffix(v.text, keyspace.Fences) }},
@@ -100,6 +100,15 @@ func passesThroughAGroupOwner(h *history, v *violation) bool {
 
 // runsAwayFromItsOwner reports whether an actor was forwarded.
 func runsAwayFromItsOwner(h *history, v *violation) bool { return len(h.hops(v.work)) > 0 }
+
+// asksAnOwnerWithoutTheActor reports whether a lookup, or the get-if-exists of a call's handle, has failed to find an actor that was forwarded.
+func asksAnOwnerWithoutTheActor(h *history, v *violation) bool {
+	if v.symptom == lookupFails {
+		return runsAwayFromItsOwner(h, v)
+	}
+	return v.work.actor != nil && v.work.actor.op.GetIfExists && strings.Contains(v.err.GetMessage(), "its node did not answer in time") &&
+		slices.ContainsFunc(h.candidates(v.work.actor), func(x *work) bool { return len(h.hops(x)) > 0 })
+}
 
 // lostAHoldOnItsHandle reports whether an actor has stopped as unused after a link had closed over which its handle has travelled.
 func lostAHoldOnItsHandle(h *history, v *violation) bool {

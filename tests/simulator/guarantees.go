@@ -34,6 +34,10 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() && len(closedLinks(h, h.clock.Now())) > 0 {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
+	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 && x.op.Kind == scenario.Task && len(x.runs) == 0 &&
+		in.ended < x.at+time.Millisecond {
+		return "its actor had died when the node got it"
+	}
 	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && x.group.job.hasEnded() && h.reasonToStop(x.group) != "" {
 		return "its group is forgotten with its job"
 	}

@@ -79,7 +79,7 @@ func (wk *worker) enqueue(m *mobulav1.Execute) {
 
 // advance starts the attempts of a lane whose turn has come.
 func (wk *worker) advance(l *lane) {
-	for len(l.queue) > 0 && (l.running == 0 || l.concurrent) {
+	for wk.process.exited == 0 && len(l.queue) > 0 && (l.running == 0 || l.concurrent) {
 		a := l.queue[0]
 		l.queue = l.queue[1:]
 		if a.run.cancelled {
