@@ -37,6 +37,7 @@ const WORDS = new Map<string, (value: unknown) => boolean>([
 export class Contract {
   readonly #lines: ReadonlyMap<string, string>;
   readonly #structures = new Map<string, readonly Field[]>();
+  readonly #unions = new Map<string, readonly { key: string; tag: string; check: Check }[]>();
   readonly #keywords: boolean;
 
   /** With `keywords` its functions take arguments by name too. */
@@ -90,6 +91,19 @@ export class Contract {
     return fields;
   }
 
+  /** Checks a value of a discriminated union, whose fields have names such as "kind=circle". */
+  #checkCase(union: string, value: Record<string, unknown>): string | undefined {
+    let cases = this.#unions.get(union);
+    if (!cases) {
+      cases = this.#fields(union).flatMap(({ name, check }) => [...new URLSearchParams(name)].map(([key, tag]) => ({ key, tag, check })));
+      this.#unions.set(union, cases);
+    }
+    const found = cases.find(({ key, tag }) => String(value[key]) === tag);
+    if (found) return found.check(value);
+    const key = cases[0]?.key ?? "";
+    return `.${key} is ${String(value[key] ?? "missing")}, where one of ${cases.map(({ tag }) => tag).join(", ")} is declared`;
+  }
+
   #check(type: string): Check {
     const misfit = (value: unknown) => ` is ${kindOf(value)}, where ${type} is declared`;
     if (type.endsWith("?")) {
@@ -107,6 +121,8 @@ export class Contract {
       const check = this.#check(parts(type, ":")[1] ?? "");
       return (value) => (isMap(value) ? each(value, check) : isRecord(value) ? each(Object.entries(value), check) : misfit(value));
     }
+    if (/^\{[^ ]*=/.test(this.#lines.get(type)?.slice(type.length) ?? ""))
+      return (value) => (isRecord(value) ? this.#checkCase(type, value) : misfit(value));
     if (this.#lines.get(type)?.[type.length] === "{") {
       return (value) => {
         if (!isRecord(value)) return misfit(value);

@@ -2,6 +2,7 @@
 // value of another kind is left as it is.
 import type { Definition, Field, Type } from "./gen-schema/schema.js";
 import { heldBy, Ref } from "./refs.js";
+import { codecOf, decode } from "./values/codecs.js";
 import { Tensor, TYPED_ARRAYS } from "./values/types.js";
 
 /** Returns a value as its declared type. It may change the value in place. `seen` has the structures that were already converted, for values with cycles. */
@@ -112,7 +113,7 @@ export class Declared {
       case "KIND_REF":
         return ref(this.fit(type.element));
       case "KIND_DECLARED":
-        return this.#structure(type.id ?? "");
+        return this.#declared(this.#definitions.get(type.id ?? ""));
       default:
         return undefined;
     }
@@ -124,9 +125,40 @@ export class Declared {
     return mayBeMissing && !["KIND_OPTIONAL", "KIND_ANY", "KIND_NIL"].includes(type.kind) ? optional(fit, this.#marksNull) : fit;
   }
 
-  #structure(id: string): Fit | undefined {
-    const definition = this.#definitions.get(id);
-    if (definition?.form !== "FORM_STRUCTURE") return undefined;
+  #declared(definition: Definition | undefined): Fit | undefined {
+    if (definition?.form === "FORM_STRUCTURE") return this.#structure(definition);
+    if (definition?.form === "FORM_UNION") return this.#discriminated(definition);
+    return definition?.codec === undefined ? undefined : this.#instance(definition.codec, definition.type);
+  }
+
+  /** Decodes an instance of a class that has a codec. A caller in TypeScript has sent the instance itself. */
+  #instance(codec: string, wire: Type | undefined): Fit {
+    let fit: Fit | undefined; // made on first use, because the encoded type may contain the class
+    return (value, seen) => {
+      if (value === undefined || (typeof value === "object" && value !== null && codecOf(value))) return value;
+      fit ??= this.fit(wire) ?? ((plain) => plain);
+      const encoded = fit(value, seen);
+      return encoded === null && wire?.kind !== "KIND_OPTIONAL" ? null : decode(codec, encoded);
+    };
+  }
+
+  /** Converts a value to the case that its tag names. */
+  #discriminated({ discriminator = "", fields = [] }: Definition): Fit {
+    const cases = new Map(fields.map(({ name, type }) => [name, this.fit(type)]));
+    return (value, seen) => {
+      if (!isPlainObject(value)) return value;
+      const sent = Object.hasOwn(value, discriminator) ? discriminator : otherSpelling(value, discriminator, new Set());
+      if (sent === undefined) return value;
+      if (sent !== discriminator) {
+        value[discriminator] = value[sent];
+        delete value[sent];
+      }
+      return cases.get(String(value[discriminator]))?.(value, seen) ?? value;
+    };
+  }
+
+  #structure(definition: Definition): Fit {
+    const { id } = definition;
     const known = new Set(definition.fields?.map(({ name }) => name));
     let fields: readonly (readonly [Field, Fit | undefined])[] | undefined; // made on first use, because types may refer to each other
     const fit: Fit =

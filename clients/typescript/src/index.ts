@@ -37,6 +37,8 @@ export type { TaskContext } from "./task.js";
 export { currentTask } from "./task.js";
 export type { TestCluster, TestNode, TestNodeSettings } from "./test-cluster.js";
 export { startCluster } from "./test-cluster.js";
+export type { Codec } from "./values/codecs.js";
+export { codec } from "./values/codecs.js";
 export type { ElementType } from "./values/types.js";
 export { Complex, Duration, Float, ProtobufMessage, Tensor, Time } from "./values/types.js";
 

@@ -317,11 +317,14 @@ function typeOf(shape: Shape, definitions: Map<unknown, Definition>): Type {
   return describers.get(shape.read)?.(definitions) ?? { kind: "KIND_ANY" };
 }
 
-/** Returns the fields of a structure's shape. */
+/** Returns the fields of a structure's shape, or those of all cases of a discriminated union. */
 function fieldsOf(shape: Shape): readonly Field[] {
   const definitions = new Map<unknown, Definition>();
   typeOf(shape, definitions);
-  return definitions.get(shape.read)?.fields ?? [];
+  const { form, fields = [], discriminator = "" } = definitions.get(shape.read) ?? {};
+  if (form !== "FORM_UNION") return fields;
+  const ofCase = ({ type }: Field) => [...definitions.values()].find(({ id }) => id === type.id)?.fields ?? [];
+  return [{ name: discriminator, type: { kind: "KIND_ANY" } }, ...fields.flatMap(ofCase)];
 }
 
 /** Plain data. An integer that a number cannot hold exactly is a bigint, which calls take too. */
@@ -471,6 +474,32 @@ export function structure<T>(fields: { readonly [K in keyof T]-?: string | reado
       return made;
     },
   });
+}
+
+/** A discriminated union. Its tag is the property `name`, which its source calls `sent`. The cases are the shapes of structures, by tag. */
+export function discriminated({ name, sent: there, cases }: { name: string; sent: string; cases: Readonly<Record<string, () => Shape>> }): Shape {
+  const caseOf = (tag: unknown) => (Object.hasOwn(cases, String(tag)) ? cases[String(tag)]?.() : undefined);
+  const read = (value: unknown) => {
+    if (value === null) return null;
+    const fields = Object(value) as Fields;
+    const tag = fields[Object.hasOwn(fields, there) ? there : (otherSpelling(fields, there, new Set()) ?? there)];
+    const shape = caseOf(tag);
+    if (shape) return { [name]: tag, ...(shape.read(value) as Fields) };
+    throw new MobulaError("BAD_VALUE", `a value whose ${name} is ${tag} was received where one of ${Object.keys(cases).join(", ")} was declared`);
+  };
+  const describe: Describe = (definitions) => {
+    const id = definitions.get(read)?.id ?? String(definitions.size);
+    if (!definitions.has(read)) {
+      const definition: Definition = { id, name: id, form: "FORM_UNION", discriminator: name };
+      definitions.set(read, definition); // before its cases, which may contain the union
+      definitions.set(read, {
+        ...definition,
+        fields: Object.entries(cases).map(([tag, shape]) => ({ name: tag, type: typeOf(shape(), definitions) })),
+      });
+    }
+    return { kind: "KIND_DECLARED", id };
+  };
+  return typed(describe, { read, write: (value: Fields) => ({ ...(sent(value, caseOf(value[name])) as Fields), [there]: value[name] }) });
 }
 
 // Errors

@@ -31,6 +31,12 @@ test("a module is described", () => {
   );
 });
 
+test("codecs and discriminated unions are described", () => {
+  const { code, out, err } = run("--module", "./forms.js", `${folder}/forms.ts`);
+  assert.deepEqual([code, err], [0, ""]);
+  golden("forms.json", out);
+});
+
 test("all that cannot cross is refused at once", () => {
   const { code, out, err } = run(`${folder}/refused.ts`, "nowhere.ts");
   assert.deepEqual([code, out], [2, ""]);

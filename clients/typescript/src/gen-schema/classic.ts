@@ -10,6 +10,7 @@ interface ClassicSymbol {
   readonly name: string;
   readonly flags: number;
   readonly valueDeclaration?: unknown;
+  readonly declarations?: readonly { getSourceFile(): { readonly fileName: string } }[];
   getDocumentationComment(checker: ClassicChecker): readonly { text: string }[];
 }
 
@@ -37,6 +38,7 @@ interface ClassicChecker {
   getPropertiesOfType(type: ClassicType): readonly ClassicSymbol[];
   getTypeArguments(type: ClassicType): readonly ClassicType[];
   getIndexInfosOfType(type: ClassicType): readonly { keyType: ClassicType; type: ClassicType }[];
+  getNonNullableType(type: ClassicType): ClassicType;
   isArrayType(type: ClassicType): boolean;
   isTupleType(type: ClassicType): boolean;
 }
@@ -135,6 +137,7 @@ function adaptChecker(ts: ClassicApi, checker: ClassicChecker): Partial<Record<k
     getTypeArguments: (t: Adapted<ClassicType>) => checker.getTypeArguments(t.original).map(type),
     getIndexInfosOfType: (t: Adapted<ClassicType>) =>
       checker.getIndexInfosOfType(t.original).map((index) => ({ keyType: type(index.keyType), valueType: type(index.type) })),
+    getNonNullableType: (t: Adapted<ClassicType>) => type(checker.getNonNullableType(t.original)),
     isArrayType: (t: Adapted<ClassicType>) => checker.isArrayType(t.original),
     isTupleType: (t: Adapted<ClassicType>) => checker.isTupleType(t.original),
   };
@@ -147,7 +150,7 @@ function adaptType(ts: ClassicApi, original: ClassicType): object {
     original,
     id,
     flags,
-    value,
+    value: has(ts.TypeFlags.BooleanLiteral) ? original.intrinsicName === "true" : value,
     getSymbol: () => adaptSymbol(original.symbol),
     getAliasSymbol: () => adaptSymbol(original.aliasSymbol),
     getTypes: () => original.types?.map((member) => adaptType(ts, member)),
@@ -155,11 +158,14 @@ function adaptType(ts: ClassicApi, original: ClassicType): object {
     isUnionType: () => has(ts.TypeFlags.Union),
     isStringLiteralType: () => has(ts.TypeFlags.StringLiteral),
     isNumberLiteralType: () => has(ts.TypeFlags.NumberLiteral),
+    isBooleanLiteralType: () => has(ts.TypeFlags.BooleanLiteral),
     isTypeParameter: () => has(ts.TypeFlags.TypeParameter),
     isTypeReference: () => has(ts.TypeFlags.Object) && (objectFlags & ts.ObjectFlags.Reference) !== 0,
   };
 }
 
 function adaptSymbol(original: ClassicSymbol | undefined): object | undefined {
-  return original && { original, name: original.name, flags: original.flags, valueDeclaration: { resolve: () => original.valueDeclaration } };
+  if (!original) return undefined;
+  const declarations = original.declarations?.map((node) => ({ path: node.getSourceFile().fileName })) ?? [];
+  return { original, name: original.name, flags: original.flags, declarations, valueDeclaration: { resolve: () => original.valueDeclaration } };
 }

@@ -2,6 +2,7 @@ import { dirname, relative, resolve } from "node:path";
 
 import type { Checker, Project, Signature, Type as TsType } from "typescript/unstable/sync";
 
+import { findCodecs } from "./codecs.js";
 import type { Compiler } from "./compiler.js";
 import { type Problem, Refusal } from "./problems.js";
 import { type Actor, type Callable, compact, type Parameter, type Schema, type Type } from "./schema.js";
@@ -64,7 +65,7 @@ export class Module {
     this.#project = project;
     this.#checker = project.checker;
     this.#flags = flags;
-    this.#types = new Types(project.checker, flags);
+    this.#types = new Types(project.checker, flags, findCodecs(project, path));
   }
 
   /** Returns the schema. What cannot be described is in `problems`. */

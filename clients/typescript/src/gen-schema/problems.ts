@@ -18,12 +18,14 @@ export class Refusal extends Error {
     readonly why: string,
     readonly fix: string,
     readonly path = "",
+    /** Whether the user is known to be able to follow `fix`. */
+    readonly settled = false,
   ) {
     super(why);
   }
 
   /** Returns the refusal as seen from outside, one step up. */
   under(step: string): Refusal {
-    return new Refusal(this.why, this.fix, step + this.path);
+    return new Refusal(this.why, this.fix, step + this.path, this.settled);
   }
 }

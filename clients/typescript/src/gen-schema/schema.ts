@@ -50,7 +50,11 @@ export interface Definition {
   readonly id: string;
   readonly name: string;
   readonly doc?: string;
-  readonly form: "FORM_STRUCTURE" | "FORM_ENUM";
+  readonly form: "FORM_STRUCTURE" | "FORM_ENUM" | "FORM_UNION" | "FORM_PLAIN";
+  /** The property whose value says which of `fields` a union holds. */
+  readonly discriminator?: string;
+  /** The name of the codec of a plain type. Only workers of TypeScript read this key. */
+  readonly codec?: string;
   readonly type?: Type;
   readonly fields?: readonly Field[];
   readonly values?: readonly { readonly name: string; readonly text?: string; readonly number?: string }[];

@@ -1,5 +1,6 @@
 import type { Checker, Symbol as Sym, Type as TsType } from "typescript/unstable/sync";
 
+import type { CodecOf, FoundCodec } from "./codecs.js";
 import { Refusal } from "./problems.js";
 import { compact, type Definition, type Field, type Type } from "./schema.js";
 
@@ -33,6 +34,9 @@ const classes: Readonly<Record<string, Type>> = {
   ProtobufMessage: { kind: "KIND_MESSAGE" },
 };
 
+/** Ends the advice for a union whose cases cannot be told apart. */
+const TAG_FIX = 'such as kind: "circle", with one literal that no other case has';
+
 const maps = new Set(["Map", "ReadonlyMap"]);
 /** What a function returns that gives its values one by one. */
 export const streams = new Set(["Generator", "AsyncGenerator", "IterableIterator", "AsyncIterableIterator", "IteratorObject", "AsyncIterable"]);
@@ -42,9 +46,12 @@ export class Types {
   readonly definitions = new Map<string, Definition>();
   readonly #checker: Checker;
   readonly #flags: Flags;
-  readonly #known = new Map<number, Type>();
+  readonly #codecOf: CodecOf;
+  /** The declared types, by the id of a type, the ids of the cases of a union, or the name of a codec. */
+  readonly #known = new Map<number | string, Type>();
 
-  constructor(checker: Checker, flags: Flags) {
+  constructor(checker: Checker, flags: Flags, codecOf: CodecOf) {
+    this.#codecOf = codecOf;
     this.#checker = checker;
     this.#flags = flags;
   }
@@ -53,6 +60,8 @@ export class Types {
   convert(type: TsType, name: string): Type {
     const known = this.#known.get(type.id);
     if (known) return known;
+    const codec = this.#codecOf(type);
+    if (codec) return this.#encoded(codec);
     const f = this.#flags.TypeFlags;
     if (type.flags & (f.Any | f.Unknown)) {
       if (type.isErrorType()) throw new Refusal("its type cannot be resolved", "fix the compiler's errors first");
@@ -96,11 +105,101 @@ export class Types {
     }
     if (some.length === 1) return wrap(this.convert(some[0] as TsType, name));
     const elements = some.filter((t, i) => !(t.flags & f.BooleanLike) || some.findIndex((o) => o.flags & f.BooleanLike) === i);
-    const converted = elements.map((t, i) => this.convert(t, `${name}${i + 1}`));
-    if (converted.filter((t) => t.kind === "KIND_DECLARED" && this.definitions.get(t.id as string)?.form === "FORM_STRUCTURE").length > 1) {
-      throw new Refusal("nothing in a value says which of several structures it is", "use one with optional properties");
+    if (elements.some((t) => this.#codecOf(t))) {
+      throw new Refusal(
+        "a value from another language does not say whether it needs a codec",
+        `wrap each alternative in an object with a tag, ${TAG_FIX}`,
+      );
     }
-    return wrap({ kind: "KIND_UNION", elements: converted });
+    const cases = elements.filter((t) => this.#isStructure(t));
+    if (cases.length < 2) return wrap({ kind: "KIND_UNION", elements: elements.map((t, i) => this.convert(t, `${name}${i + 1}`)) });
+    const others = elements.filter((t) => !cases.includes(t)).map((t, i) => this.convert(t, `${name}${i + 1}`));
+    const alias = others.length > 0 ? undefined : (optional ? this.#checker.getNonNullableType(type) : type)?.getAliasSymbol();
+    const union = this.#discriminated(cases, alias, alias?.name ?? name);
+    return wrap(others.length > 0 ? { kind: "KIND_UNION", elements: [...others, union] } : union);
+  }
+
+  /** Describes a union of structures, each of which has its own literal in one property. */
+  #discriminated(cases: readonly TsType[], alias: Sym | undefined, name: string): Type {
+    const key = cases
+      .map((t) => t.id)
+      .sort()
+      .join();
+    const known = this.#known.get(key);
+    if (known) return known;
+    const literals = cases.map((t) => this.#literals(t));
+    // The names are sorted, so that the choice does not depend on the order of the cases.
+    const discriminator = [...(literals[0]?.keys() ?? [])].sort().find((property) => {
+      const tags = literals.map((of) => of.get(property));
+      return !tags.includes(undefined) && new Set(tags).size === cases.length && new Set(tags.map((tag) => typeof tag)).size === 1;
+    });
+    if (discriminator === undefined) {
+      const refusal = new Refusal("nothing in a value says which of several structures it is", `give each a tag, ${TAG_FIX}`);
+      if (!cases.some((t) => isForeign(t.getAliasSymbol() ?? t.getSymbol()))) throw refusal;
+      throw new Refusal(refusal.why, `wrap each in an object of your own with a tag, ${TAG_FIX}`, "", true);
+    }
+    const tags = literals.map((of) => of.get(discriminator));
+    const type: Type =
+      typeof tags[0] === "string" ? { kind: "KIND_STRING" } : typeof tags[0] === "boolean" ? { kind: "KIND_BOOL" } : number("INT", 64);
+    return this.#define(key, name, (id) => {
+      const fields = cases.map((t, i): Field => {
+        const tag = String(tags[i]);
+        return { name: tag, type: this.#inside(t, id + word(tag).split("_").map(pascal).join(""), "") };
+      });
+      return { doc: this.#doc(alias), form: "FORM_UNION", type, discriminator, fields: fields.sort((a, b) => (a.name < b.name ? -1 : 1)) };
+    });
+  }
+
+  /** Returns the properties of a structure that can have only one value, with those values. */
+  #literals(type: TsType): Map<string, string | number | boolean> {
+    const found = new Map<string, string | number | boolean>();
+    for (const property of this.#checker.getPropertiesOfType(type)) {
+      const t = this.#checker.getTypeOfSymbol(property);
+      if (!t || property.flags & this.#flags.SymbolFlags.Optional) continue;
+      const value = t.isStringLiteralType() || t.isNumberLiteralType() || t.isBooleanLiteralType() ? t.value : "";
+      if (value !== "" && (typeof value !== "number" || Number.isSafeInteger(value))) found.set(property.name, value);
+    }
+    return found;
+  }
+
+  /** Reports whether values of a type are sent as maps of their properties. */
+  #isStructure(type: TsType): boolean {
+    const [checker, f] = [this.#checker, this.#flags.TypeFlags];
+    if (!(type.flags & (f.Object | f.Intersection)) || checker.isTupleType(type) || checker.isArrayType(type)) return false;
+    const name = type.getSymbol()?.name ?? "";
+    if (Object.hasOwn(classes, name) || maps.has(name) || streams.has(name) || ["Ref", "Set", "ReadonlySet", "Promise"].includes(name)) return false;
+    if (type.getAliasSymbol()?.name === "Actor") return false;
+    return checker.getPropertiesOfType(type).length > 0 || checker.getIndexInfosOfType(type).length === 0;
+  }
+
+  /** Describes a class that has a codec as the type that the codec sends. */
+  #encoded({ name, wire }: FoundCodec): Type {
+    if (this.#codecOf(wire)) throw new Refusal(`the codec ${name} returns a class that has a codec itself`, "return plain data", "", true);
+    const key = `codec ${name}`;
+    return (
+      this.#known.get(key) ??
+      this.#define(key, pascal(word(name)), (id) => ({
+        form: "FORM_PLAIN",
+        type: this.#inside(wire, `${id}Value`, ".encode()"),
+        codec: name,
+      }))
+    );
+  }
+
+  /** Adds a definition. It is known before `describe` runs, because its parts may have the same type. */
+  #define(key: number | string, name: string, describe: (id: string) => Omit<Definition, "id" | "name">): Type {
+    const id = this.#fresh(name);
+    const declared: Type = { kind: "KIND_DECLARED", id };
+    this.#known.set(key, declared);
+    this.definitions.set(id, { id, name: id, form: "FORM_STRUCTURE" });
+    try {
+      this.definitions.set(id, compact<Definition>({ id, name: id, ...describe(id) }));
+    } catch (e) {
+      this.definitions.delete(id);
+      this.#known.delete(key);
+      throw e;
+    }
+    return declared;
   }
 
   #enum(alias: Sym | undefined, name: string, members: readonly string[], values: readonly (string | number)[], isText: boolean): Type {
@@ -140,7 +239,36 @@ export class Types {
     if (checker.getSignaturesOfType(type, Call).length + checker.getSignaturesOfType(type, Construct).length > 0) {
       throw new Refusal("functions do not cross processes", "send the function's name instead");
     }
-    return this.#structure(type, called, name);
+    try {
+      return this.#structure(type, called, name);
+    } catch (e) {
+      throw e instanceof Refusal ? this.#advise(e, type, called) : e;
+    }
+  }
+
+  /** Returns the refusal of a structure with a fix that the user can follow. That depends on who has declared the structure. */
+  #advise(refusal: Refusal, type: TsType, called: string): Refusal {
+    const { Class, Interface, Variable } = this.#flags.SymbolFlags;
+    const flags = type.getSymbol()?.flags ?? 0;
+    if (flags & Class || (flags & Interface && flags & Variable)) {
+      const call = `mobula.codec("${called}", ${called}, { encode, decode })`;
+      return new Refusal(
+        `${called} is a class without a codec`,
+        `call ${call} at the top level of this module, or of a source file that it imports`,
+        "",
+        true,
+      );
+    }
+    // A type such as Readonly<Order> or Record<string, Order> belongs to the compiler, but its properties are the user's.
+    const property = this.#checker.getPropertiesOfType(type).find(({ name }) => refusal.path.split(/[.[]/)[1] === name);
+    if (!property || refusal.settled) return refusal;
+    if (!isForeign(property)) return new Refusal(refusal.why, refusal.fix, refusal.path, true);
+    return new Refusal(
+      refusal.why,
+      `the property belongs to another package, so send a type of your own without ${property.name}`,
+      refusal.path,
+      true,
+    );
   }
 
   #structure(type: TsType, called: string, name: string): Type {
@@ -150,27 +278,15 @@ export class Types {
     if (index && properties.length === 0) {
       return { kind: "KIND_MAP", id: "Record", key: this.convert(index.keyType, name), element: this.#inside(index.valueType, name, "[]") };
     }
-    const id = this.#fresh(/^[A-Z_a-z]\w*$/.test(called) && called !== "__type" && called !== "__object" ? called : name);
-    const declared: Type = { kind: "KIND_DECLARED", id };
-    this.#known.set(type.id, declared); // before its properties, which may have the same type
-    this.definitions.set(id, { id, name: id, form: "FORM_STRUCTURE" });
-    try {
+    return this.#define(type.id, /^[A-Z_a-z]\w*$/.test(called) && called !== "__type" && called !== "__object" ? called : name, (id) => {
       const fields = properties.map((p): Field => {
         const optional = (p.flags & this.#flags.SymbolFlags.Optional) !== 0;
         const held = this.#inside(checker.getTypeOfSymbol(p), `${id}${pascal(p.name)}`, `.${p.name}`);
         const given = optional && held.kind === "KIND_OPTIONAL" && held.id === "undefined" ? (held.element as Type) : held;
         return compact<Field>({ name: p.name, type: given, optional: optional || undefined, doc: this.#doc(p) });
       });
-      this.definitions.set(
-        id,
-        compact<Definition>({ id, name: id, doc: this.#doc(type.getAliasSymbol() ?? type.getSymbol()), form: "FORM_STRUCTURE", fields }),
-      );
-    } catch (e) {
-      this.definitions.delete(id);
-      this.#known.delete(type.id);
-      throw e;
-    }
-    return declared;
+      return { doc: this.#doc(type.getAliasSymbol() ?? type.getSymbol()), form: "FORM_STRUCTURE", fields };
+    });
   }
 
   #doc(symbol: Sym | undefined): string {
@@ -183,6 +299,11 @@ export class Types {
     for (let i = 2; this.definitions.has(fresh); i++) fresh = `${name}${i}`;
     return fresh;
   }
+}
+
+/** Reports whether a declaration belongs to another package, or to the compiler's library, so that the user cannot change it. */
+function isForeign(symbol: Sym | undefined): boolean {
+  return symbol?.declarations.some(({ path }) => /[/]node_modules[/]|[/]lib\.[\w.]+\.d\.ts$/.test(path)) ?? false;
 }
 
 /** Writes a name as MaxRetries. */

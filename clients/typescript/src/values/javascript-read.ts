@@ -1,5 +1,6 @@
 import { registeredError } from "../error-classes.js";
 import { MobulaError, RemoteError } from "../errors.js";
+import { decode } from "./codecs.js";
 import { DEPTH, ERROR_CLASSES, Tag } from "./javascript.js";
 import { Complex, Duration, type ElementType, ProtobufMessage, Tensor, Time } from "./types.js";
 import type { Named, Packed } from "./write.js";
@@ -140,6 +141,8 @@ class Reader {
       }
       case Tag.PROTOBUF:
         return new ProtobufMessage(this.#string(), this.#bytes());
+      case Tag.ENCODED:
+        return decode(this.#string(), this.#item());
       default:
         return fail(`it has an item of the unknown kind ${tag}`);
     }

@@ -2,8 +2,9 @@ import { types } from "node:util";
 
 import { registeredName } from "../error-classes.js";
 import { RemoteError } from "../errors.js";
+import { codecOf, type NamedCodec } from "./codecs.js";
 import { DEPTH, ERROR_CLASSES, Tag } from "./javascript.js";
-import { Output, type Path, refusal } from "./output.js";
+import { Output, type Path, refusal, refusalOfInstance, refusalOfPrimitive } from "./output.js";
 import { isDate, isError, isMap, isPlain, isRegExp, isSet } from "./realms.js";
 import { Complex, Duration, Float, ProtobufMessage, Tensor, Time } from "./types.js";
 import type { Names } from "./write.js";
@@ -15,6 +16,18 @@ export class Parts {
   readonly buffers: Uint8Array[] = [];
   readonly refs: Uint8Array[] = [];
   #numbers: Map<object | string, number> | undefined;
+  #encoded: Map<object, unknown> | undefined;
+
+  /** Returns what a codec makes of an instance. Both forms get the same result, so that they share its buffers. */
+  encoded(value: object, codec: NamedCodec, path: Path): unknown {
+    this.#encoded ??= new Map();
+    try {
+      if (!this.#encoded.has(value)) this.#encoded.set(value, codec.encode(value));
+    } catch (cause) {
+      throw Object.assign(refusal(path, `a ${codec.className}`, `its codec has failed: ${(cause as Error)?.message}`), { cause });
+    }
+    return this.#encoded.get(value);
+  }
 
   /** Adds a buffer with the data of `source`, and returns its number. */
   addBuffer(source: object | string, data: Uint8Array): number {
@@ -38,7 +51,7 @@ export class Parts {
   }
 }
 
-/** Returns the JavaScript form of a value. It throws a MobulaError with code BAD_VALUE for functions, symbols and instances of other classes. */
+/** Returns the JavaScript form of a value. It throws a MobulaError with code BAD_VALUE for functions, symbols and instances of classes without a codec. */
 export function writeJavaScript(value: unknown, parts: Parts, names: Names, root: string): Uint8Array {
   const writer = new Writer(parts, names, root, new Set());
   const form = writer.whole(value);
@@ -62,6 +75,7 @@ class Writer {
   readonly #shared: ReadonlySet<ArrayBufferLike>;
   readonly #seen = new Map<object, number>();
   readonly #keys = new Map<string, number>();
+  readonly #encoding: object[] = []; // the instances whose encoded values the place lies in
   readonly #memory = new Map<ArrayBufferLike, { users: number; isWhole: boolean }>();
 
   /** Views of the ArrayBuffers in `shared` are written as views. Any other view is written with its own bytes only. */
@@ -99,7 +113,7 @@ class Writer {
       case "object":
         return value === null ? this.#out.byte(Tag.NULL) : this.#object(value);
       default:
-        throw refusal(this.#path, `a ${typeof value}`, "send plain data");
+        throw refusalOfPrimitive(this.#path, value);
     }
   }
 
@@ -117,13 +131,26 @@ class Writer {
   #object(value: object): void {
     if (value instanceof Float) return this.#number(value.bits === 32 ? Math.fround(value.value) : value.value);
     const seen = this.#seen.get(value);
+    if (seen !== undefined && this.#encoding.includes(value))
+      throw refusal(this.#path, "an instance that its codec encodes as itself", "break the cycle");
     if (seen !== undefined) return this.#tagged(Tag.SEEN, seen);
     this.#seen.set(value, this.#seen.size);
     const named = this.#names(value);
     if (named) return this.#tagged(Tag.REF, this.#parts.numberOf(value) ?? this.#parts.addRef(value, named.id), named.className);
-    if (this.#container(value) || this.#leaf(value)) return;
-    const name = value.constructor?.name || "object without a class";
-    throw refusal(this.#path, `a ${name}`, "send a plain object, an array or a Map with its contents");
+    const codec = codecOf(value);
+    if (codec) return this.#instance(value, codec);
+    if (!this.#container(value) && !this.#leaf(value)) throw refusalOfInstance(this.#path, value);
+  }
+
+  #instance(value: object, codec: NamedCodec): void {
+    if (this.#path.length > DEPTH) throw refusal(this.#path, `nested deeper than ${DEPTH} levels`, "flatten it");
+    this.#tagged(Tag.ENCODED, codec.name);
+    this.#encoding.push(value);
+    try {
+      this.#child("<encoded>", this.#parts.encoded(value, codec, this.#path));
+    } finally {
+      this.#encoding.pop();
+    }
   }
 
   /** Writes an object that holds other values; false if it is none. */

@@ -44,6 +44,8 @@ export const Tag = {
   COMPLEX: 25,
   TENSOR: 26,
   PROTOBUF: 27,
+  /** An instance of a class that has a codec. */
+  ENCODED: 28,
 } as const;
 
 /** The classes of errors that keep their class. Any other error is read as a RemoteError with its name. */

@@ -47,3 +47,21 @@ export function describe([root, ...rest]: Path): string {
   const steps = rest.length > 20 ? [...rest.slice(0, 10).map(step), "…", ...rest.slice(-10).map(step)] : rest.map(step);
   return `${root}${steps.join("")}`;
 }
+
+/** Returns the error for a function or a symbol. */
+export function refusalOfPrimitive(path: Path, value: unknown): MobulaError {
+  const holder = path.length > 1 ? ", or send a copy of its holder without it" : "";
+  return refusal(path, `a ${typeof value}`, `send a name that the receiver can look up${holder}`);
+}
+
+/** Returns the error for an instance of a class that has no codec. */
+export function refusalOfInstance(path: Path, value: object): MobulaError {
+  const name = value.constructor?.name;
+  if (value instanceof Promise) return refusal(path, "a Promise", "await it, or send a Ref");
+  if (value instanceof Set) return refusal(path, `a ${name}`, "other languages have no sets, so send an array");
+  if (value instanceof WeakMap || value instanceof WeakSet) return refusal(path, `a ${name}`, "its contents cannot be listed, so use a Map or a Set");
+  if (Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value))
+    return refusal(path, "an iterator", "send its items in an array");
+  if (!name || name === "Object") return refusal(path, "an object with a prototype of its own", "send a plain object with its properties");
+  return refusal(path, `a ${name}`, `declare a codec for its class with mobula.codec("${name}", ${name}, { encode, decode }), or send plain data`);
+}

@@ -1,9 +1,10 @@
 import { types } from "node:util";
 
 import { MobulaError } from "../errors.js";
+import { codecOf } from "./codecs.js";
 import { DEPTH, MARKER, NOT_PORTABLE } from "./javascript.js";
 import { Parts, writeJavaScript } from "./javascript-write.js";
-import { describe, Output, type Path, refusal } from "./output.js";
+import { describe, Output, type Path, refusal, refusalOfInstance, refusalOfPrimitive } from "./output.js";
 import { isBytes, isDate, isError, isMap, isPlain } from "./realms.js";
 import { Complex, Duration, ELEMENTS, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "./types.js";
 
@@ -110,7 +111,7 @@ class Writer {
       case "object":
         return value === null ? this.#out.byte(0xc0) : this.#object(value);
       default:
-        throw this.#refuse(`a ${typeof value}`, "send plain data");
+        throw refusalOfPrimitive(this.#path, value);
     }
   }
 
@@ -118,6 +119,11 @@ class Writer {
     const named = this.#names(value);
     if (this.isExact) this.isExact = this.#isFirst(value) && (named !== undefined || this.#keepsType(value));
     if (named) return this.#named(value, named);
+    const codec = codecOf(value);
+    if (codec) {
+      this.isExact = false;
+      return this.#within(value, () => this.item(this.parts.encoded(value, codec, this.#path)));
+    }
     if (Array.isArray(value)) return this.#within(value, () => this.#list(value));
     if (isMap(value)) return this.#within(value, () => this.#map([...value], true));
     if (isPlain(value)) {
@@ -126,9 +132,7 @@ class Writer {
       if (defined.length < all.length) this.isExact = false;
       return this.#within(value, () => this.#map(defined, false));
     }
-    if (this.#scalar(value)) return;
-    const name = value.constructor?.name || "object without a class";
-    throw this.#refuse(`a ${name}`, "send a plain object, an array or a Map with its contents");
+    if (!this.#scalar(value)) throw refusalOfInstance(this.#path, value);
   }
 
   /** Reports whether an object occurs in the value for the first time. */

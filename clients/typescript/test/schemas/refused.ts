@@ -1,4 +1,5 @@
 import * as mobula from "../../src/index.js";
+import type { Money } from "./money.js";
 
 interface Order {
   readonly tags: readonly Set<string>[];
@@ -24,3 +25,11 @@ export const either = mobula.remote("either", <T>(what: Item | Box, other: T): T
 
 const name = "computed";
 export const computed = mobula.remote(name, (): void => {});
+
+class Secret {
+  reveal(): void {}
+}
+
+export const classes = mobula.remote("classes", (link: { url: URL }, secret: Secret, init: RequestInit, amount: Money | number): void => {
+  void [link, secret, init, amount];
+});

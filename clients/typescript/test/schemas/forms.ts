@@ -1,0 +1,18 @@
+import * as mobula from "../../src/index.js";
+import "./links.js";
+import type { Money } from "./money.js";
+
+interface Circle {
+  readonly shapeType: "circle";
+  readonly radius: number;
+}
+
+/** What can be drawn. */
+type Shape = Circle | { readonly shapeType: "shape group"; readonly parts: readonly Shape[] } | { readonly shapeType: "empty" };
+
+type Outcome = { readonly ok: true; readonly price: Money } | { readonly ok: false; readonly help?: URL };
+
+export const quote = mobula.remote("quote", (first: Shape | null, second: Shape | string): Outcome => {
+  void [first, second];
+  return { ok: false };
+});
