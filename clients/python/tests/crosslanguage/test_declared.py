@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
-from typing import Any, NewType, NotRequired, TypedDict
+from typing import Any, Literal, NewType, NotRequired, TypedDict
 from zoneinfo import ZoneInfo
 
 import numpy as np
@@ -16,6 +16,7 @@ from mobula import stubs
 from mobula._calls.declared import reader_of
 from mobula._values import msgpack
 from mobula._worker.declared import fit
+from mobula.exceptions import BadValueError
 
 
 class Mood(enum.StrEnum):
@@ -38,6 +39,16 @@ class Row(TypedDict):
 
 class Query(TypedDict):
     id: NotRequired[str]
+
+
+@dataclass
+class Circle:
+    shape_type: Literal["circle"] = "circle"
+
+
+class Square(TypedDict):
+    shape_type: Literal["square"]
+    side: float
 
 
 Scores = NewType("Scores", list[int])
@@ -70,6 +81,9 @@ Scores = NewType("Scores", list[int])
         (Options, {}, Options(["default"])),
         (Row, {"UnitPrice": None, "more": 1}, {"unit_price": [], "more": 1}),
         (Point | str, "a", "a"),
+        (Circle | Square, {"ShapeType": "circle"}, Circle()),
+        (Circle | Square | None, {"shape_type": "square", "side": 1}, {"shape_type": "square", "side": 1.0}),
+        (Circle | Square, {"shape_type": "line"}, {"shape_type": "line"}),
         (Point | list[Point], [{"ownerId": 1}], [Point(1.0)]),
         (list[int] | str, "ab", "ab"),
         (Mood | int, "good", Mood.GOOD),
@@ -104,6 +118,26 @@ def test_a_field_whose_default_only_the_source_knows_is_not_sent() -> None:
         note: str | None = None
 
     assert msgpack.decode(*msgpack.encode([Job(), Job(0)])) == [{"note": None}, {"retries": 0, "note": None}]
+
+
+@stubs.structure("kind")
+@dataclass
+class Empty:
+    kind: Literal["Empty"] = "Empty"
+
+
+@stubs.structure("kind")
+@dataclass
+class Full:
+    kind: Literal["Full"] = "Full"
+
+
+def test_a_stub_refuses_a_case_that_its_union_does_not_have() -> None:
+    read = reader_of(Empty | Full)
+    assert read is not None
+    assert read(msgpack.decode(*msgpack.encode(Full()))) == Full()
+    with pytest.raises(BadValueError, match=r"'Half'.* one of Empty, Full"):
+        read({"kind": "Half"})
 
 
 def test_a_time_keeps_its_zone_without_a_change_of_the_metadata() -> None:

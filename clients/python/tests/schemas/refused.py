@@ -41,3 +41,12 @@ def two() -> int:
 
 @mobula.remote
 def paint(color: Color, how: Literal["fast", 1], what: Order | Color | None, then: Callable[[], None], items: Iterator[int]) -> None: ...
+
+
+@dataclasses.dataclass
+class Refund:
+    cents: int
+
+
+@mobula.remote
+def book(entry: Order | Refund) -> None: ...

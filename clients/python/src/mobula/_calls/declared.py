@@ -65,6 +65,12 @@ def returned(function: Any) -> Any:
     return typing.get_type_hints(only, function.__globals__, _CHECKER_NAMES)["return"]
 
 
+def tags_of(hints: dict[str, Any]) -> dict[str, Any]:
+    """Returns the fields that are annotated with a Literal of one value, with those values. Such a field can tell the cases of a union apart."""
+    literals = {name: typing.get_args(hint) for name, hint in hints.items() if typing.get_origin(hint) is typing.Literal}
+    return {name: values[0] for name, values in literals.items() if len(values) == 1}
+
+
 def reader_of(hint: Any, aliases: tuple[Any, ...] = ()) -> Reader | None:
     """Returns the reader of a type, or None if its values need no conversion. ``aliases`` are the type aliases that are being expanded."""
     origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
@@ -269,12 +275,24 @@ class _Union:
         matching = [read for read in self.alternatives if _takes(read, value)]
         if len(matching) > 1 and _is_array(value):
             matching.sort(key=lambda read: not isinstance(read, _Numbers))
-        elif sum(isinstance(read, _Structure) for read in matching) > 1:  # nothing in a map says which structure it is
-            return value
+        elif len(structures := [read for read in matching if isinstance(read, _Structure)]) > 1:
+            return _read_case(structures, value, may_be_map=len(structures) < len(matching))
         elif len(matching) > 1 and type(value) is dict:  # a structure or a map
             matching = [read for read in matching if not isinstance(read, _Structure) or read.holds(value)]
             matching.sort(key=lambda read: not isinstance(read, _Structure))
         return matching[0](value) if matching else value
+
+
+def _read_case(structures: list[_Structure], value: dict[Any, Any], *, may_be_map: bool) -> Any:
+    """Reads a map as the structure whose tags it has. If nothing in the map says which structure it is, it stays a map."""
+    tagged = [read for read in structures if read.has_tags_of(value)]
+    if len(tagged) == 1:
+        return tagged[0](value)
+    if not may_be_map and all(read.generated and read.tags for read in structures):
+        names = ", ".join(read.cls.__name__ for read in structures)
+        given = {name: value.get(name) for name in structures[0].tags}
+        raise BadValueError(f"a value with {given} was received where one of {names} was declared")
+    return value
 
 
 def _takes(read: Reader, value: Any) -> bool:
@@ -327,6 +345,18 @@ class _Structure:
             if f.init:
                 fields.append(_Field(f.name, names.get(f.name, f.name), read, _zero(hints[f.name], read) if required and self.generated else None))
         return fields
+
+    @functools.cached_property
+    def tags(self) -> dict[str, Any]:
+        """The values of the fields that can have only one, by the names under which they are sent."""
+        hints, names = (type_hints if self.generated else read_type_hints)(self.cls), getattr(self.cls, NAMES, {})
+        return {names.get(name, name): value for name, value in tags_of(hints).items()}
+
+    def has_tags_of(self, value: dict[Any, Any]) -> bool:
+        """Reports whether a map has a tag of the structure, and no other value in the place of a tag."""
+        keys = {name: name if name in value else _other_keys(value, ()).get(_fold(name)) for name in self.tags}
+        matches = [value[key] == self.tags[name] for name, key in keys.items() if key is not None]
+        return bool(matches) and all(matches)
 
     def holds(self, value: dict[Any, Any]) -> bool:
         """Reports whether a map is not empty, and all of its keys are fields."""

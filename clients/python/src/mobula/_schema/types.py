@@ -13,6 +13,7 @@ import typing
 from typing import Any, Literal, TypeAlias
 
 from mobula._calls.actor import ActorClass
+from mobula._calls.declared import tags_of
 from mobula._calls.handle import ActorHandle
 from mobula._calls.refs import ObjectRef
 from mobula._schema.problems import Refusal
@@ -52,6 +53,8 @@ _REFUSED: dict[Any, tuple[str, str]] = {
     type: ("classes do not cross processes", "send the class's name instead"),
 }
 
+_UNTAGGED = "nothing in a value says which of several structures it is"
+
 _LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Iterable, abc.Collection)
 _MAPS = (dict, abc.Mapping, abc.MutableMapping)
 STREAMS = (abc.Iterator, abc.Generator, abc.AsyncIterator, abc.AsyncGenerator)
@@ -67,6 +70,7 @@ class Types:
         self.definitions: dict[str, Json] = {}
         self.order: list[str] = []
         self._literals: dict[Any, str] = {}
+        self._unions: dict[frozenset[type], str] = {}
 
     def convert(self, hint: Any, name: str) -> Json:
         """Returns the type of an annotation. ``name`` is for what has none of its own. Raises Refusal."""
@@ -136,18 +140,41 @@ class Types:
 
     def _union(self, args: tuple[Any, ...], name: str) -> Json:
         some = [a for a in args if a is not type(None)]
-        converted = [self.convert(a, name if len(some) == 1 else f"{name}{i + 1}") for i, a in enumerate(some)]
+        cases = [a for a in some if isinstance(a, type) and (dataclasses.is_dataclass(a) or typing.is_typeddict(a))]
+        others = [a for a in some if len(cases) < 2 or a not in cases]
+        converted = [self.convert(a, name if len(some) == 1 else f"{name}{i + 1}") for i, a in enumerate(others)]
+        if len(cases) > 1:
+            converted.append(self._discriminated(cases, name))
         kinds = {c["kind"] for c in converted}
-        if len(some) == 1:
+        if len(converted) == 1:
             element = converted[0]
         elif kinds == {"KIND_INT", "KIND_FLOAT"}:
             element = _PLAIN[float]  # as checkers of Python have it
         else:
             structures = [c for c in converted if c["kind"] == "KIND_DECLARED" and self.definitions[c["id"]].get("form") != "FORM_ENUM"]
-            if len(structures) > 1:
-                raise Refusal("nothing in a value says which of several structures it is", "use one structure with optional fields")
+            if len(structures) > 1:  # behind aliases
+                raise Refusal(_UNTAGGED, "list the classes themselves in one union")
             element = {"kind": "KIND_UNION", "elements": converted}
         return {"kind": "KIND_OPTIONAL", "element": element} if len(some) < len(args) else element
+
+    def _discriminated(self, cases: list[Any], name: str) -> Json:
+        """Returns the union of structures that each have their own Literal in one field. It has the name that the module gives it, or that of its place."""
+        key = frozenset(cases)
+        if key not in self._unions:
+            tags = [tags_of(hints_of(cls)) for cls in cases]
+            field = next((f for f in sorted(tags[0]) if _tells_apart([of.get(f) for of in tags])), None)
+            if field is None:
+                raise Refusal(_UNTAGGED, 'give each a field such as kind: Literal["circle"] with a value of its own')
+            given = [n for n, v in vars(self.module).items() if _is_union_of(v, cases)]
+            ident = self._unions[key] = self._fresh(given[0] if given else name)
+            self.definitions[ident] = definition = {"id": ident, "name": ident, "form": "FORM_UNION"}
+            try:
+                fields = [{"name": str(of[field]), "type": self.convert(cls, name)} for cls, of in zip(cases, tags, strict=True)]
+            except Refusal:
+                del self.definitions[ident], self._unions[key]
+                raise
+            definition.update({"type": _PLAIN[type(tags[0][field])], "fields": fields, "discriminator": field})
+        return {"kind": "KIND_DECLARED", "id": self._unions[key]}
 
     def _of_class(self, cls: Any, name: str) -> Json:
         if isinstance(cls, ActorClass):
@@ -218,6 +245,16 @@ class Types:
             known = self._literals[values] = self._fresh(given[0] if given else name)
             self.definitions[known] = {"id": known, "name": known, "form": "FORM_ENUM", **_values({_word(v): v for v in values})}
         return {"kind": "KIND_DECLARED", "id": known}
+
+
+def _tells_apart(tags: list[Any]) -> bool:
+    return {type(tag) for tag in tags} in ({str}, {int}) and len(set(tags)) == len(tags) and "" not in tags
+
+
+def _is_union_of(value: Any, cases: list[Any]) -> bool:
+    hint = value.__value__ if type(value).__name__ == "TypeAliasType" else value
+    args = typing.get_args(hint) if typing.get_origin(hint) in (typing.Union, types.UnionType) else ()
+    return len(args) == len(cases) and all(case in args for case in cases)
 
 
 def _required(hint: Any) -> bool:
