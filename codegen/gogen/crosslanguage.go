@@ -23,6 +23,7 @@ func CrossLanguage(m *model.Package, language, source string, cfg Config) ([]byt
 	for _, d := range m.Types.Sorted() {
 		f.declare(d)
 	}
+	f.typeRegistration()
 	f.crossLanguageFuncs(source)
 	return f.bytes()
 }
@@ -47,6 +48,10 @@ func (f *file) declare(d *model.Definition) {
 	name := d.Type.Name.Name
 	f.say("%s is a type of the module.", name)
 	f.source(d.Doc)
+	if d.Form == model.Discriminated {
+		f.declareUnion(d)
+		return
+	}
 	if d.Form == model.Structure {
 		f.p("type %s struct {", name)
 		for _, field := range d.Fields {
@@ -55,6 +60,9 @@ func (f *file) declare(d *model.Definition) {
 		}
 		f.p("}\n")
 		return
+	}
+	if kind := d.Underlying.Indirect().Kind; kind == model.Named || kind == model.Ref || kind == model.Handle {
+		name += " =" // A new type would lack the methods that say how it is sent.
 	}
 	f.p("type %s %s\n", name, f.spell(d.Underlying))
 	if len(d.Constants) == 0 {

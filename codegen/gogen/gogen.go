@@ -37,7 +37,12 @@ type Config struct {
 // File returns the file with the stubs of a package. An error is a bug in the generator: its output is not valid Go.
 func File(m *model.Package, cfg Config) ([]byte, error) {
 	f := newFile(m, cfg)
+	if len(m.Functions)+len(m.Actors)+len(m.Setups) == 0 && len(m.Codecs)+len(m.Registered) > 0 {
+		f.typeRegistration()
+		return f.bytes()
+	}
 	f.stubs()
+	f.typeRegistration()
 	f.setups()
 	if len(m.Functions)+len(m.Actors) > 0 {
 		f.registration()

@@ -32,22 +32,6 @@ func TestFreshNamesAreNumberedOnlyOnCollision(t *testing.T) {
 	}
 }
 
-func TestInternalPackagesAreImportedOnlyFromTheirTree(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		path, from string
-		want       bool
-	}{
-		{"a/b", "c", true}, {"a/internal", "a", true}, {"a/internal/b", "a/c/d", true}, {"a/internal/b", "ab", false},
-		{"a/internal/b", "c", false}, {"internal/abi", "a", true}, {"a/internal/b/internal/c", "a/d", false},
-		{"a/internal/b/internal/c", "a/internal/b/d", true}, {"a/internals", "c", true},
-	} {
-		if got := importable(c.path, c.from); got != c.want {
-			t.Errorf("importable(%s, %s) = %t, want %t", c.path, c.from, got, c.want)
-		}
-	}
-}
-
 func TestAmountsAreFormattedReadably(t *testing.T) {
 	t.Parallel()
 	for n, want := range map[int64]string{0: "0", 1000: "1000", 1 << 20: "1 << 20", 512 << 20: "512 << 20", 3 << 29: "1536 << 20", 1 << 41: "2 << 40"} {

@@ -58,7 +58,7 @@ func (f *file) local() []*model.Definition {
 	var out []*model.Definition
 	for id := range ids {
 		d := f.model.Types[id]
-		if d.Local && d.Form == model.Structure && f.reachable(d.Type) {
+		if d.Local && d.Form == model.Structure && d.Type.VisibleIn(f.model.Path) {
 			out = append(out, d)
 		}
 	}
@@ -75,7 +75,7 @@ func (f *file) guardStruct(d *model.Definition) {
 	whole := d.Whole
 	var fields []model.Field
 	for _, field := range d.Fields {
-		if f.reachable(field.Type) {
+		if field.Type.VisibleIn(f.model.Path) {
 			fields = append(fields, field)
 		} else {
 			whole = false

@@ -64,8 +64,8 @@ func (f *file) registration() {
 	f.p("}\n")
 	f.say("init registers the package's functions. They are not registered where %s is declared, because a function that calls its own stub would then be part of its own initialisation.", f.funcs)
 	f.p("func init() {")
-	for _, field := range f.model.JSONIgnored {
-		f.p("%s(%s)", f.stub("OmitJSONIgnored"), strconv.Quote(field))
+	if len(f.model.Codecs)+len(f.model.Registered) == 0 { // Otherwise typeRegistration has done this.
+		f.omitJSONIgnored()
 	}
 	for _, a := range f.model.Actors {
 		f.p("%s.%s = %s(%s{", f.funcs, f.field(a.ID, a.Name), f.stub("Actor"), f.stub("ActorInfo"))

@@ -12,6 +12,9 @@ func (f *file) setups() {
 	}
 	f.say("init registers the functions that set workers up.")
 	f.p("func init() {")
+	if m := f.model; len(m.Functions)+len(m.Actors)+len(m.Codecs)+len(m.Registered) == 0 { // Otherwise another init function does this.
+		f.omitJSONIgnored()
+	}
 	for _, s := range f.model.Setups {
 		f.p("%s[%s](%q, %s)", f.stub("Setup"), f.spell(s.Config), s.ID, s.Name)
 	}

@@ -2,8 +2,6 @@ package gogen
 
 import (
 	"fmt"
-	"go/token"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -94,38 +92,6 @@ func quote(tag string) string {
 		return "`" + tag + "`"
 	}
 	return strconv.Quote(tag)
-}
-
-// reachable reports whether the file can refer to a type. The type must be in the same package, or be exported by a
-// package that the file may import.
-func (f *file) reachable(t *model.Type) bool {
-	ok := true
-	t.Walk(func(t *model.Type) bool {
-		if n := t.Name; n.Path != "" && n.Path != f.model.Path {
-			ok = ok && token.IsExported(n.Name) && n.Package != "main" && importable(n.Path, f.model.Path)
-		}
-		// The file uses only the alias's name, so its target need not be accessible.
-		if t.Kind == model.Alias {
-			for _, a := range t.Args {
-				ok = ok && f.reachable(a)
-			}
-			return false
-		}
-		return ok
-	})
-	return ok
-}
-
-// importable reports whether Go's rule for internal directories allows the package from to import path.
-func importable(path, from string) bool {
-	elements := strings.Split(path, "/")
-	for i, element := range slices.Backward(elements) {
-		if element == "internal" {
-			parent := strings.Join(elements[:i], "/")
-			return from == parent || strings.HasPrefix(from, parent+"/") || parent == ""
-		}
-	}
-	return true
 }
 
 // funcType writes the type of a source function; receiver is put before its parameters.

@@ -5,6 +5,13 @@
 // The package is pure: it does no I/O, keeps no state, and its results never depend on the order of a map.
 package model
 
+import (
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
 // Name is the name of a declared type or of a type parameter.
 type Name struct {
 	// Path is the import path of the declaring package. It is empty for type parameters and predeclared types.
@@ -13,6 +20,24 @@ type Name struct {
 	Package string
 	// Name is the declared identifier.
 	Name string
+}
+
+// VisibleIn reports whether the package with an import path can refer to the name.
+func (n Name) VisibleIn(path string) bool {
+	first, _ := utf8.DecodeRuneInString(n.Name)
+	return n.Path == "" || n.Path == path || unicode.IsUpper(first) && n.Package != "main" && importable(n.Path, path)
+}
+
+// importable reports whether Go's rule for internal directories allows the package from to import path.
+func importable(path, from string) bool {
+	elements := strings.Split(path, "/")
+	for i, element := range slices.Backward(elements) {
+		if element == "internal" {
+			parent := strings.Join(elements[:i], "/")
+			return from == parent || strings.HasPrefix(from, parent+"/") || parent == ""
+		}
+	}
+	return true
 }
 
 // Package is everything in one package that can be called remotely. Lists are sorted by name.
@@ -36,6 +61,20 @@ type Package struct {
 	// JSONIgnored lists the fields that the signatures reach but that are not sent, because they have the tag json:"-".
 	// The names have the format that stub.OmitJSONIgnored takes.
 	JSONIgnored []string
+	// Codecs are the codecs that the package declares, in source order.
+	Codecs []Codec
+	// Registered are the definitions whose form the package tells the runtime: its own unions, and the types that have NeedsRegistration.
+	Registered []*Definition
+}
+
+// Codec is a pair of functions that convert a type to the type that is sent, and back.
+type Codec struct {
+	// Type is the type that Encode takes, and Wire is the type that it returns.
+	Type, Wire *Type
+	// Encode and Decode are the identifiers of the functions.
+	Encode, Decode string
+	// EncodeFails and DecodeFails are true if the function also returns an error.
+	EncodeFails, DecodeFails bool
 }
 
 // ErrorType is a registered error type or sentinel error.

@@ -211,3 +211,19 @@ func TestDifferentTypesHaveDifferentIDs(t *testing.T) {
 		t.Errorf("alias has the ID %s, want %s", alias.ID(), all[6].ID())
 	}
 }
+
+func TestInternalPackagesAreImportedOnlyFromTheirTree(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		path, from string
+		want       bool
+	}{
+		{"a/b", "c", true}, {"a/internal", "a", true}, {"a/internal/b", "a/c/d", true}, {"a/internal/b", "ab", false},
+		{"a/internal/b", "c", false}, {"internal/abi", "a", true}, {"a/internal/b/internal/c", "a/d", false},
+		{"a/internal/b/internal/c", "a/internal/b/d", true}, {"a/internals", "c", true},
+	} {
+		if got := importable(c.path, c.from); got != c.want {
+			t.Errorf("importable(%s, %s) = %t, want %t", c.path, c.from, got, c.want)
+		}
+	}
+}

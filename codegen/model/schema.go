@@ -55,6 +55,9 @@ func (ts Types) Reach(s Signature) []string {
 			}
 			seen[id] = true
 			visit(d.Underlying)
+			for _, c := range d.Cases {
+				visit(c.Type)
+			}
 			for _, f := range ts.Flat(d.Fields) {
 				visit(f.Type)
 			}
@@ -78,11 +81,17 @@ func (ts Types) define(b *strings.Builder, id string) {
 	d := ts[id]
 	b.WriteString(id + " = " + d.Form.String())
 	switch d.Form {
-	case Plain:
+	case Plain, Encoded:
 		b.WriteString(" ")
 		d.Underlying.write(b)
 	case Structure:
 		writeFields(b, ts.Wire(d.Fields))
+	case Discriminated:
+		b.WriteString(" " + d.Discriminator)
+		for _, c := range d.Cases {
+			b.WriteString("|" + c.Tag + " ")
+			c.Type.write(b)
+		}
 	case Text, Binary, Message, AnyMessage, Time, Duration, BigInt, Tensor:
 		// The form alone determines the encoding.
 	}

@@ -184,3 +184,28 @@ func (t *Type) Walk(visit func(*Type) bool) {
 		term.Type.Walk(visit)
 	}
 }
+
+// VisibleIn reports whether the package with an import path can refer to the type.
+func (t *Type) VisibleIn(path string) bool {
+	ok := true
+	t.Walk(func(t *Type) bool {
+		ok = ok && t.Name.VisibleIn(path)
+		// Code uses only the alias's name, so its target need not be accessible.
+		if t.Kind == Alias {
+			for _, a := range t.Args {
+				ok = ok && a.VisibleIn(path)
+			}
+			return false
+		}
+		return ok
+	})
+	return ok
+}
+
+// Indirect returns the type that a pointer points to, or else the type itself. It resolves aliases.
+func (t *Type) Indirect() *Type {
+	if t = t.Target(); t.Kind == Pointer {
+		return t.Elem.Target()
+	}
+	return t
+}

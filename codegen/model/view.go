@@ -1,5 +1,7 @@
 package model
 
+import "slices"
+
 // Viewable reports whether values of a type may contain data that can be read from shared memory without a copy. Such
 // data are tensors, and slices of numbers, bools or bytes.
 func (ts Types) Viewable(t *Type) bool { return ts.viewable(t, map[string]bool{}) }
@@ -25,7 +27,8 @@ func (ts Types) viewable(t *Type, seen map[string]bool) bool {
 			return false
 		}
 		seen[id] = true
-		return d.Form == Tensor || ts.viewable(d.Underlying, seen) || ts.anyViewable(d.Fields, seen)
+		return d.Form == Tensor || ts.viewable(d.Underlying, seen) || ts.anyViewable(d.Fields, seen) ||
+			slices.ContainsFunc(d.Cases, func(c Case) bool { return ts.viewable(c.Type, seen) })
 	default:
 		return false
 	}

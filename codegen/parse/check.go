@@ -35,6 +35,9 @@ type checker struct {
 
 	docsOnce sync.Once
 	docsOf   map[token.Pos]string // see docs
+
+	catalogOnce sync.Once
+	catalogOf   *catalog // see catalog
 }
 
 // node holds the result of checking one package.

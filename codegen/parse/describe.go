@@ -25,7 +25,7 @@ type describer struct {
 
 func newDescriber(fset *token.FileSet, c *checker, s *source, ps *problems) *describer {
 	d := &describer{fset: fset, src: s, problems: ps, generated: map[string]string{}}
-	if s.annotated() {
+	if s.annotated() || s.declaresForms() {
 		n := c.node(s.meta.ID)
 		d.pkg, d.errs = n.pkg, n.errs
 	}
@@ -36,10 +36,11 @@ func newDescriber(fset *token.FileSet, c *checker, s *source, ps *problems) *des
 			ps.warn(fset.Position(f.Pos()), LostField, fmt.Sprintf("field %s is not exported", f.Name()),
 				"a call fails if the field is not zero, because its value would be lost", `export it, or mark it mobula:"-"`)
 		},
-		docs:   c.docs(),
-		places: map[string]token.Pos{},
-		types:  model.Types{},
-		faults: map[string]*fault{},
+		catalog: c.catalog(ps),
+		docs:    c.docs(),
+		places:  map[string]token.Pos{},
+		types:   model.Types{},
+		faults:  map[string]*fault{},
 	}
 	return d
 }
@@ -74,6 +75,7 @@ func (d *describer) describe() (*model.Package, string) {
 	m.Setups = d.setups()
 	d.misplacedDirectives()
 	m.Doc, m.Errors = packageDoc(d.src.files), d.errors()
+	d.forms(m)
 	slices.SortFunc(m.Functions, func(a, b *model.Function) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(m.Actors, func(a, b *model.Actor) int { return strings.Compare(a.Name, b.Name) })
 	d.predeclared(m)
@@ -167,8 +169,11 @@ func (d *describer) sharedBuild() string {
 		actors[a.spec.Name.Name] = true
 		add(a.spec.Name, a.file)
 	}
-	for _, f := range slices.Concat(d.src.marks.functions, d.src.marks.setups) {
+	for _, f := range slices.Concat(d.src.marks.functions, d.src.marks.setups, d.src.marks.codecs) {
 		add(f.decl.Name, f.file)
+	}
+	for _, u := range d.src.marks.unions {
+		all = append(all, declaration{&ast.Ident{NamePos: u.Slash, Name: "this union"}, d.src.builds[d.fset.Position(u.Slash).Filename]})
 	}
 	for _, f := range d.src.marks.methods {
 		if actors[f.receiver()] && f.decl.Name.IsExported() && !f.has(directiveLocal) {

@@ -22,9 +22,11 @@ const (
 	directiveMethod      = "method"
 	directiveLocal       = "local"
 	directiveInstantiate = "instantiate"
+	directiveCodec       = "codec"
+	directiveUnion       = "union"
 )
 
-var directiveNames = []string{directiveActor, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote, directiveSetup}
+var directiveNames = []string{directiveActor, directiveCodec, directiveInstantiate, directiveLocal, directiveMethod, directiveRemote, directiveSetup, directiveUnion}
 
 // marks are the annotated declarations of a package and the declarations that may belong to them, in source order.
 type marks struct {
@@ -36,6 +38,11 @@ type marks struct {
 	setups []*functionMark
 	// errors are the errors that the package registers.
 	errors []errorMark
+	// codecs are the functions of codecs, and unions are the directives that declare unions.
+	codecs []*functionMark
+	unions []ast.Directive
+	// stubUnions are the statements with which generated stubs of another language register their unions.
+	stubUnions []*ast.CallExpr
 }
 
 // functionMark is a function or a method with its directives.
@@ -95,6 +102,7 @@ type fileScan struct {
 // directives.
 func (s *source) scan(fset *token.FileSet, f *ast.File, ps *problems) {
 	sc := &fileScan{s: s, fset: fset, file: f, problems: ps, seen: map[token.Pos]bool{}}
+	sc.unions()
 	for _, decl := range f.Decls {
 		switch d := decl.(type) {
 		case *ast.FuncDecl:
@@ -169,7 +177,7 @@ func (sc *fileScan) directives(doc *ast.CommentGroup) map[string][]ast.Directive
 	}
 	for _, c := range doc.List {
 		d, ok := directiveOf(c)
-		if !ok {
+		if !ok || d.Name == directiveUnion { // A union belongs to no declaration.
 			continue
 		}
 		sc.seen[c.Slash] = true
@@ -204,6 +212,7 @@ func (sc *fileScan) unknown(d ast.Directive) {
 func (sc *fileScan) function(decl *ast.FuncDecl) {
 	m := &functionMark{decl: decl, file: sc.file, directives: sc.directives(decl.Doc)}
 	marks := &sc.s.marks
+	sc.codec(m)
 	if decl.Recv != nil {
 		sc.refuse(m, directiveActor, directiveRemote, directiveInstantiate, directiveSetup)
 		marks.methods = append(marks.methods, m)
@@ -238,19 +247,24 @@ func (sc *fileScan) function(decl *ast.FuncDecl) {
 // keepImports records the imports that instantiations use, because the reduction might otherwise remove them.
 func (sc *fileScan) keepImports(m *functionMark) {
 	for _, d := range m.directives[directiveInstantiate] {
-		expr, err := parser.ParseExpr(d.Args)
-		if err != nil {
-			continue // reported where instantiations are resolved
-		}
-		ast.Inspect(expr, func(n ast.Node) bool {
-			if sel, ok := n.(*ast.SelectorExpr); ok {
-				if x, ok := sel.X.(*ast.Ident); ok {
-					sc.s.imports[x.Name] = true
-				}
-			}
-			return true
-		})
+		sc.keepImportsOf(d.Args)
 	}
+}
+
+// keepImportsOf records the imports that an expression of a directive uses.
+func (sc *fileScan) keepImportsOf(text string) {
+	expr, err := parser.ParseExpr(text)
+	if err != nil {
+		return // reported where the expression is resolved
+	}
+	ast.Inspect(expr, func(n ast.Node) bool {
+		if sel, ok := n.(*ast.SelectorExpr); ok {
+			if x, ok := sel.X.(*ast.Ident); ok {
+				sc.s.imports[x.Name] = true
+			}
+		}
+		return true
+	})
 }
 
 // types records the actors of a type declaration.
@@ -265,7 +279,7 @@ func (sc *fileScan) types(decl *ast.GenDecl) {
 			doc = decl.Doc
 		}
 		m := &functionMark{directives: sc.directives(doc)}
-		sc.refuse(m, directiveRemote, directiveMethod, directiveLocal, directiveInstantiate, directiveSetup)
+		sc.refuse(m, directiveRemote, directiveMethod, directiveLocal, directiveInstantiate, directiveSetup, directiveCodec)
 		if m.has(directiveActor) {
 			sc.s.marks.actors = append(sc.s.marks.actors, &actorMark{spec: ts, doc: doc, file: sc.file, directive: m.directives[directiveActor][0]})
 		}
@@ -284,6 +298,7 @@ func (sc *fileScan) refuse(m *functionMark, names ...string) {
 
 // directivePurposes describes each directive, for messages about misplaced directives.
 var directivePurposes = map[string]string{
+	directiveCodec:       "it marks a function that encodes or decodes a type",
 	directiveRemote:      "it makes a function remote",
 	directiveActor:       "it makes a struct type an actor",
 	directiveMethod:      "it gives options to a method of an actor",
@@ -336,6 +351,9 @@ func (sc *fileScan) nearMiss(c *ast.Comment) {
 		return
 	}
 	for word := range strings.FieldsSeq(m[2]) {
+		if name == directiveUnion && strings.ToLower(word) != word { // the name of a type
+			continue
+		}
 		if !strings.Contains(word, "=") && word != "retry_errors" && (name != directiveInstantiate || !strings.Contains(m[2], "[")) {
 			return
 		}

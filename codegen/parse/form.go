@@ -27,9 +27,10 @@ var nativeForms = map[string]model.Form{
 
 // refusedTypes are types that cannot be sent, each with a specific explanation.
 var refusedTypes = map[string]reason{
-	"math/big.Float": {"its text form loses the precision", "send a string and the precision"},
-	"iter.Seq":       {"a stream is the result of a function, and cannot be part of a value", "send a slice"},
-	"iter.Seq2":      {"a stream is the result of a function, and gives values, or values with errors", "return an iter.Seq[T] or an iter.Seq2[T, error]"},
+	"math/big.Float":  {"its text form loses the precision", "declare a codec for it with //mobula:codec"},
+	"context.Context": {"a context belongs to one process", "make it the first parameter of the function"},
+	"iter.Seq":        {"a stream is the result of a function, and cannot be part of a value", "send a slice"},
+	"iter.Seq2":       {"a stream is the result of a function, and gives values, or values with errors", "return an iter.Seq[T] or an iter.Seq2[T, error]"},
 }
 
 // pathName returns "import/path.Name" of a declared type; empty for others.
@@ -48,8 +49,11 @@ func (s *schemas) special(t types.Type) (model.Form, *fault) {
 		if form, ok := nativeForms[name]; ok {
 			return form, nil
 		}
+		if declared, bad := s.declared(t); declared != nil || bad != nil {
+			return declared.form(), bad
+		}
 		if bad, ok := refusedTypes[name]; ok {
-			return formKind, s.fault(t, bad)
+			return formKind, s.fault(t, bad).settle()
 		}
 	}
 	switch t.Underlying().(type) {

@@ -71,7 +71,7 @@ type Package struct {
 	Dir string
 	// Name is the name of the package.
 	Name string
-	// Model describes the remote functions and actors. It is nil if there are none.
+	// Model describes the remote functions and actors. It is nil if the package has no directives.
 	Model *model.Package
 	// Build is the build constraint that the annotated files share, as an expression; empty if there is none.
 	Build string
@@ -152,6 +152,11 @@ func (r *run) steps(ctx context.Context) {
 		var wanted []string
 		for _, path := range r.list.matched {
 			if sources[path].annotated() {
+				wanted = append(wanted, path)
+			}
+		}
+		for path, s := range sources {
+			if s.declaresForms() && !slices.Contains(wanted, path) {
 				wanted = append(wanted, path)
 			}
 		}

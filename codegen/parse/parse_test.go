@@ -195,7 +195,7 @@ func FuzzDirective(f *testing.F) {
 		}
 		for line := range strings.SplitSeq(comment, "\n") {
 			d, ok := ast.ParseDirective(1, strings.TrimRight(line, "\r"))
-			if ok && d.Tool == tool && !s.annotated() && len(problems) == 0 {
+			if ok && d.Tool == tool && !s.annotated() && !s.declaresForms() && len(problems) == 0 {
 				t.Errorf("directive %q was passed over in silence", line)
 			}
 		}

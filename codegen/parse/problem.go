@@ -33,6 +33,8 @@ const (
 	MixedConstraints    Code = "MOB114"
 	InTestFile          Code = "MOB115"
 	BadArguments        Code = "MOB116"
+	BadCodec            Code = "MOB120"
+	BadUnion            Code = "MOB121"
 	NotASetup           Code = "MOB130"
 	CannotBeSent        Code = "MOB201"
 	Unresolved          Code = "MOB202"
@@ -62,7 +64,7 @@ func Codes() []Code {
 		SyntaxError, ImportCycle, NearMiss, UnknownDirective, MisplacedDirective,
 		Unexported, DuplicateDirective, UnknownOption, BadOptionValue, MisplacedOption,
 		RepeatedOption, NotAStruct, NotInstantiated, BadInstantiation, GenericNotSupported,
-		MixedConstraints, InTestFile, BadArguments, NotASetup, CannotBeSent, Unresolved,
+		MixedConstraints, InTestFile, BadArguments, BadCodec, BadUnion, NotASetup, CannotBeSent, Unresolved,
 		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream, NameTaken,
 		PredeclaredShadowed, FileNameTaken, OutsideModule, FileArgument, NoCrossLanguageName, NoSchema, ListFailed,
 		PackageMissing, NothingMatched, FileFailed, GeneratorBroken,

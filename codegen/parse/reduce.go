@@ -45,8 +45,8 @@ func newReduction(sources map[string]*source) *reduction {
 }
 
 // reduce removes the parts of a file that cannot affect how a signature's types are sent. These are function bodies,
-// functions, variables and the types of unexported fields. In other modules, it also removes most methods that need
-// imports. It then removes the unused imports.
+// functions, variables and the types of unexported fields. In other modules, it also removes the signatures of most methods
+// that need imports. It then removes the unused imports.
 //
 // Types, methods and constants remain. For a package of the main module, s is its source, and its annotated functions
 // and constructors also remain. A nil reduction removes nothing, which a test uses for comparison.
@@ -56,7 +56,7 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 	}
 	keep := map[*ast.FuncDecl]bool{}
 	if s != nil {
-		for _, list := range [][]*functionMark{s.marks.functions, s.marks.constructors, s.marks.setups} {
+		for _, list := range [][]*functionMark{s.marks.functions, s.marks.constructors, s.marks.setups, s.marks.codecs} {
 			for _, m := range list {
 				keep[m.decl] = true
 			}
@@ -68,8 +68,11 @@ func (r *reduction) reduce(f *ast.File, meta *packages.Package, s *source) {
 		switch d := decl.(type) {
 		case *ast.FuncDecl:
 			d.Body = nil
-			if d.Recv == nil && !keep[d] || d.Recv != nil && s == nil && !r.methods[d.Name.Name] && usesImport(d) {
+			if d.Recv == nil && !keep[d] {
 				continue
+			}
+			if d.Recv != nil && s == nil && !r.methods[d.Name.Name] && usesImport(d) {
+				d.Type = &ast.FuncType{Func: d.Type.Func, Params: &ast.FieldList{}} // The name says which interfaces the type may implement.
 			}
 		case *ast.GenDecl:
 			if d.Tok == token.VAR && !mentions(d, measured) {

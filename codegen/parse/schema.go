@@ -22,6 +22,8 @@ type schemas struct {
 	lost func(f *types.Var)
 	// jsonIgnored are the fields that are not sent because they have the tag json:"-".
 	jsonIgnored []ownedField
+	// catalog has the codecs and unions that directives declare.
+	catalog *catalog
 	// docs are the doc comments of types and fields of that module, by the position of their names.
 	docs map[token.Pos]string
 	// places are where types, functions and errors of the module are declared, by ID.
@@ -38,6 +40,11 @@ type fault struct {
 	// goType is the offending type, and reason explains why it cannot be sent.
 	goType string
 	reason reason
+	// settled is true once it is known that the user can follow the reason's fix.
+	settled bool
+	// field is the innermost field on the path that the user can tag, and fieldSteps is the number of steps after it.
+	field      string
+	fieldSteps int
 	// unresolved is true if the type checker could not resolve the type. In that case, at is its position.
 	unresolved bool
 	at         token.Pos
@@ -78,10 +85,14 @@ func (f *fault) why(t types.Type, name string) string {
 
 // fix returns the suggested fix.
 func (f *fault) fix() string {
-	if strings.Contains(strings.Join(f.steps, ""), ".") {
+	switch {
+	case f.field == "":
+		return f.reason.fix
+	case strings.Contains(strings.Join(f.steps[len(f.steps)-f.fieldSteps:], ""), "."):
+		return f.reason.fix + ", or mark the field " + f.field + ` mobula:"-"`
+	default:
 		return f.reason.fix + `, or mark the field mobula:"-"`
 	}
-	return f.reason.fix
 }
 
 // baseName returns the name of a declared type, after following pointers. It returns "" for other types.
@@ -151,8 +162,8 @@ func (s *schemas) sendNamed(t *types.Named) *fault {
 		s.places[id] = t.Obj().Pos()
 	}
 	if f := s.define(d, t); f != nil {
-		s.faults[id] = f
-		return f
+		s.faults[id] = s.advise(f, t)
+		return s.faults[id]
 	}
 	return nil
 }
@@ -174,14 +185,27 @@ func (s *schemas) define(d *model.Definition, t *types.Named) *fault {
 	if bad != nil {
 		return bad
 	}
+	if declared, _ := s.declared(t); declared != nil { // special has returned the fault
+		return s.defineDeclared(d, t, declared)
+	}
 	if form != formKind {
 		d.Form = form
 		return nil
 	}
+	if isSealed(t) {
+		return s.defineSealed(d, t)
+	}
 	if !s.hasJSONForm(t) {
 		return s.defineByKind(d, t)
 	}
-	if bad = s.try(func() *fault { return s.defineByKind(d, t) }); bad != nil && !bad.unresolved {
+	bad = s.try(func() *fault {
+		bad := s.defineByKind(d, t)
+		if bad == nil && s.prefersJSON(d, t) {
+			d.NeedsRegistration, bad = true, &fault{}
+		}
+		return bad
+	})
+	if bad != nil && !bad.unresolved {
 		d.Form, d.Fields, d.Underlying = model.Text, nil, nil
 		return nil
 	}
@@ -217,6 +241,9 @@ func (s *schemas) defineByKind(d *model.Definition, t *types.Named) (bad *fault)
 		d.Fields, d.Whole, bad = s.fields(st)
 		return bad
 	}
+	if it, ok := under.(*types.Interface); ok && it.NumMethods() > 0 {
+		return s.interfaceFault(t, reasonInterface.why)
+	}
 	if bad := s.sendKind(under); bad != nil {
 		return s.named(bad, t)
 	}
@@ -229,7 +256,7 @@ func (s *schemas) defineByKind(d *model.Definition, t *types.Named) (bad *fault)
 
 // named makes a fault name the declared type instead of its underlying type, if the fault concerns the whole type.
 func (s *schemas) named(f *fault, t types.Type) *fault {
-	if len(f.steps) > 0 || f.unresolved {
+	if len(f.steps) > 0 || f.unresolved || f.settled {
 		return f
 	}
 	return s.fault(t, f.reason)
@@ -292,6 +319,12 @@ func (s *schemas) sendMap(t *types.Map) *fault {
 func (s *schemas) isInvalidKey(t types.Type, part bool) bool {
 	form, _ := s.special(t)
 	switch {
+	case form == model.Encoded:
+		declared, _ := s.declared(t)
+		_, basic := declared.wire.Underlying().(*types.Basic)
+		return part || !basic || types.IsInterface(t)
+	case form == model.Discriminated || isSealed(t):
+		return true
 	case form == formRef || form == model.Message || types.Unalias(t) == errorType || form == model.AnyMessage:
 		return true
 	case form != formKind:
@@ -339,7 +372,7 @@ func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[
 		name, _, bad := parseTag(f, st.Tag(i))
 		switch {
 		case bad != nil:
-			return s.fault(f.Type(), *bad).under(step)
+			return s.atField(s.fault(f.Type(), *bad), f, step)
 		case name == "-" || f.Name() == "_" || isLock(f.Type()) && (f.Embedded() || !f.Exported()):
 		case isJSONIgnored(f, st.Tag(i)):
 			s.jsonIgnored = append(s.jsonIgnored, ownedField{f, t})
@@ -347,13 +380,13 @@ func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[
 		case s.flattens(f, st.Tag(i)):
 			if inner, ok := f.Type().Underlying().(*types.Struct); ok {
 				if bad := s.gather(f.Type(), inner, step, names, hidden); bad != nil {
-					return bad
+					return s.atEmbedded(bad, f)
 				}
 			}
 		case !f.Exported():
 			*hidden = true
 			if f.Embedded() && loses(f.Type()) {
-				return s.fault(f.Type(), reason{"the fields behind an unexported embedded pointer would be lost", "embed it by value"}).under(step)
+				return s.atField(s.fault(f.Type(), reason{"the fields behind an unexported embedded pointer would be lost", "embed it by value"}), f, step)
 			}
 			// The user cannot tag a field of another module, so that gets no warning. The runtime refuses such a field
 			// if it is not zero.
@@ -361,11 +394,11 @@ func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[
 				s.lost(f)
 			}
 		case names[name]:
-			return s.fault(f.Type(), reason{fmt.Sprintf("another field has the name %q too", name), "give one another name with a mobula tag"}).under(step)
+			return s.atField(s.fault(f.Type(), reason{fmt.Sprintf("another field has the name %q too", name), fixDuplicate}), f, step)
 		default:
 			names[name] = true
 			if bad := s.send(f.Type()); bad != nil {
-				bad = bad.under(step)
+				bad = s.atField(bad, f, step)
 				if bad.unresolved && bad.at == token.NoPos {
 					bad.at = f.Pos()
 				}

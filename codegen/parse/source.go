@@ -43,14 +43,20 @@ func (s *source) annotated() bool {
 	return len(s.marks.functions)+len(s.marks.actors)+len(s.marks.setups) > 0
 }
 
-// parseOwn parses the packages of the main module among those listed, and finds their directives.
+// declaresForms reports whether the package has directives that say how types are sent.
+func (s *source) declaresForms() bool {
+	return len(s.marks.codecs)+len(s.marks.unions) > 0
+}
+
+// parseOwn parses the packages of the main module among those listed, and finds their directives. It also parses the packages of other modules that register
+// codecs or unions.
 func (r *run) parseOwn(ctx context.Context) map[string]*source {
 	sources := map[string]*source{}
 	var mu sync.Mutex // guards sources
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for path, meta := range r.list.all {
-		if !own(meta) {
+		if !own(meta) && !registersForms(meta) {
 			continue
 		}
 		group.Go(func() error {

@@ -35,7 +35,7 @@ func GeneratedIn(dir string) []string {
 	return slices.DeleteFunc(goFiles(dir), func(name string) bool { return !IsGenerated(name) })
 }
 
-// Annotated reports whether any file in a directory declares a remote function or an actor, regardless of build
+// Annotated reports whether any file in a directory declares a remote function, an actor, a set-up function, a codec or a union, regardless of build
 // constraints.
 func Annotated(dir string) bool {
 	return slices.ContainsFunc(goFiles(dir), func(name string) bool {
@@ -43,7 +43,9 @@ func Annotated(dir string) bool {
 			return false
 		}
 		text, err := os.ReadFile(filepath.Join(dir, name))
-		return err == nil && (bytes.Contains(text, []byte("\n//mobula:remote")) || bytes.Contains(text, []byte("\n//mobula:actor")))
+		return err == nil && slices.ContainsFunc([]string{directiveRemote, directiveActor, directiveSetup, directiveCodec, directiveUnion}, func(name string) bool {
+			return bytes.Contains(text, []byte("\n//mobula:"+name))
+		})
 	})
 }
 

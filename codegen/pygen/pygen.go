@@ -43,13 +43,15 @@ type file struct {
 	imports, checked map[string]map[string]bool
 	// numbers are the type aliases for array parameters, by element type.
 	numbers map[string]string
-	source  string
+	// expanding holds the plain definitions that are being expanded, so that recursive types terminate.
+	expanding map[string]bool
+	source    string
 }
 
 func newFile(s *schemav1.Schema) *file {
 	f := &file{
 		schema: s, scope: schema.Scope{Language: "Python"}, names: map[string]string{}, types: map[string]*schemav1.Definition{},
-		imports: map[string]map[string]bool{}, checked: map[string]map[string]bool{}, numbers: map[string]string{}, source: "_source",
+		imports: map[string]map[string]bool{}, checked: map[string]map[string]bool{}, numbers: map[string]string{}, expanding: map[string]bool{}, source: "_source",
 	}
 	for _, name := range reserved {
 		_ = f.scope.Take(name, name, "")
@@ -187,6 +189,9 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 			return nil, err
 		}
 		t := f.typ(p.GetType(), taken)
+		if p.GetOptional() && !p.GetVariadic() { // Its type may get "| None".
+			t = f.operand(p.GetType(), taken)
+		}
 		switch {
 		case p.GetVariadic() && f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO:
 			out = append(out, "*"+name+": "+t) // The values are sent as one list, so refs among them are not resolved.
@@ -378,7 +383,15 @@ func imports(b *strings.Builder, indent string, from map[string]map[string]bool,
 			fmt.Fprintf(b, "%simport %s as np\n", indent, module)
 			continue
 		}
-		fmt.Fprintf(b, "%sfrom %s import %s\n", indent, module, strings.Join(names, ", "))
+		renamed := ""
+		if i := slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, " as ") }); i >= 0 {
+			renamed = fmt.Sprintf("%sfrom %s import %s\n", indent, module, names[i])
+			if names = slices.Delete(names, i, i+1); i == 0 {
+				b.WriteString(renamed)
+				renamed = ""
+			}
+		}
+		fmt.Fprintf(b, "%sfrom %s import %s\n%s", indent, module, strings.Join(names, ", "), renamed)
 	}
 }
 

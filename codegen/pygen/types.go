@@ -59,9 +59,13 @@ func (f *file) typ(t *schemav1.Type, at position) string {
 		}
 		return "dict[" + inside(t.GetKey()) + ", " + inside(t.GetElement()) + "]"
 	case schemav1.Type_KIND_OPTIONAL:
-		return inside(t.GetElement()) + " | None"
+		return f.operand(t.GetElement(), at) + " | None"
 	case schemav1.Type_KIND_UNION:
-		return f.join(t.GetElements(), " | ", at)
+		var operands []string
+		for _, e := range t.GetElements() {
+			operands = append(operands, f.operand(e, at))
+		}
+		return strings.Join(operands, " | ")
 	case schemav1.Type_KIND_TENSOR:
 		return f.tensor(t, at)
 	case schemav1.Type_KIND_REF:
@@ -82,6 +86,29 @@ func (f *file) typ(t *schemav1.Type, at position) string {
 		}
 		return f.use("typing", "Any")
 	}
+}
+
+// operand returns a type as an operand of "|". A quoted alias is a string at run time, which is no valid operand, so the alias is expanded.
+func (f *file) operand(t *schemav1.Type, at position) string {
+	d := f.types[t.GetId()]
+	if t.GetKind() != schemav1.Type_KIND_DECLARED || d.GetForm() != schemav1.Definition_FORM_PLAIN {
+		return f.typ(t, at)
+	}
+	if f.expanding[d.GetId()] {
+		return f.use("typing", "Any")
+	}
+	f.expanding[d.GetId()] = true
+	defer delete(f.expanding, d.GetId())
+	if text := f.operand(d.GetType(), held); f.isQuoted(d, text) {
+		return text
+	}
+	return f.typ(t, at)
+}
+
+// isQuoted reports whether the alias of a plain type is quoted, given the text of that type. It is if the text may use names that are declared later or
+// imported only for type checkers.
+func (f *file) isQuoted(d *schemav1.Definition, text string) bool {
+	return strings.ContainsAny(text, "[| ") || f.mentions(d.GetType())
 }
 
 func (f *file) join(types []*schemav1.Type, between string, at position) string {
@@ -143,7 +170,7 @@ func (f *file) definitions() error {
 		return strings.Compare(f.names[a.GetId()], f.names[b.GetId()])
 	})
 	for _, d := range all {
-		if d.GetForm() != schemav1.Definition_FORM_ENUM && d.GetForm() != schemav1.Definition_FORM_STRUCTURE && d.GetForm() != schemav1.Definition_FORM_ERROR {
+		if d.GetForm() == schemav1.Definition_FORM_PLAIN || d.GetForm() == schemav1.Definition_FORM_TEXT || d.GetForm() == schemav1.Definition_FORM_BINARY {
 			f.alias(d)
 		}
 	}
@@ -156,10 +183,18 @@ func (f *file) definitions() error {
 			err = f.structure(d)
 		case schemav1.Definition_FORM_ERROR:
 			err = f.failure(d)
-		default: // Aliases were written above.
+		default: // Aliases were written above, and unions follow.
 		}
 		if err != nil {
 			return err
+		}
+	}
+	gap := "\n" // There are two empty lines after a class.
+	for _, d := range all {
+		if d.GetForm() == schemav1.Definition_FORM_UNION {
+			f.p("%s", gap)
+			f.union(d)
+			gap = ""
 		}
 	}
 	return nil
@@ -172,8 +207,7 @@ func (f *file) alias(d *schemav1.Definition) {
 	case schemav1.Definition_FORM_BINARY:
 		text = "bytes"
 	case schemav1.Definition_FORM_PLAIN:
-		// The type is quoted, because it may use names that are declared later or imported only for type checkers.
-		if text = f.typ(d.GetType(), held); strings.ContainsAny(text, "[| ") || f.mentions(d.GetType()) {
+		if text = f.typ(d.GetType(), held); f.isQuoted(d, text) {
 			text = quote(text)
 		}
 	default: // text
@@ -213,6 +247,10 @@ func (f *file) enum(d *schemav1.Definition) error {
 }
 
 func (f *file) structure(d *schemav1.Definition) error {
+	d, literals, err := f.withTags(d)
+	if err != nil {
+		return err
+	}
 	f.p("\n")
 	if err := f.wireNames(d, "structure", nil); err != nil {
 		return err
@@ -220,7 +258,7 @@ func (f *file) structure(d *schemav1.Definition) error {
 	f.p("@%s(frozen=True, slots=True, kw_only=True)", f.use("dataclasses", "dataclass"))
 	f.p("class %s:", f.names[d.GetId()])
 	f.doc("    ", d.GetDoc())
-	f.fields(d, true)
+	f.fields(d, true, literals)
 	return nil
 }
 
@@ -231,7 +269,7 @@ func (f *file) failure(d *schemav1.Definition) error {
 	}
 	f.p("class %s(stubs.RemoteError):", f.names[d.GetId()])
 	f.doc("    ", d.GetDoc())
-	f.fields(d, false)
+	f.fields(d, false, nil)
 	return nil
 }
 
@@ -276,14 +314,18 @@ func fieldName(d *schemav1.Definition, field *schemav1.Field) string {
 	return name
 }
 
-// fields writes the fields of a class.
-func (f *file) fields(d *schemav1.Definition, defaults bool) {
+// fields writes the fields of a class. literals has the values of the fields that are tags.
+func (f *file) fields(d *schemav1.Definition, defaults bool, literals map[*schemav1.Field]string) {
 	if len(d.GetFields()) == 0 && d.GetDoc() == "" {
 		f.p("    pass")
 	}
 	for i, field := range d.GetFields() {
 		if i == 0 && d.GetDoc() != "" || i > 0 && (field.GetDoc() != "" || d.GetFields()[i-1].GetDoc() != "") {
 			f.p("")
+		}
+		if value, ok := literals[field]; ok {
+			f.annotation("    ", fieldName(d, field), f.literal(value), value)
+			continue
 		}
 		value, t := "", field.GetType()
 		if defaults && f.omitsNone(field) {

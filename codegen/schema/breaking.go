@@ -102,6 +102,13 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 		if d.GetForm() == schemav1.Definition_FORM_ERROR && to.GetError() != d.GetError() {
 			add(contract.Local(old, d.GetId()), true, "the error is no longer registered as %s: callers can no longer catch it", d.GetError())
 		}
+		if d.GetForm() == schemav1.Definition_FORM_UNION && to.GetForm() == schemav1.Definition_FORM_UNION {
+			for _, f := range to.GetFields() { // The contracts tell which functions this breaks.
+				if !slices.ContainsFunc(d.GetFields(), func(was *schemav1.Field) bool { return was.GetName() == f.GetName() }) {
+					add(contract.Local(old, d.GetId()), false, "the case %s is new", f.GetName())
+				}
+			}
+		}
 		if d.GetForm() != schemav1.Definition_FORM_ENUM || to == nil {
 			continue
 		}

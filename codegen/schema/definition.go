@@ -25,7 +25,7 @@ func (c *converter) definitions() []*schemav1.Definition {
 // definition describes one declared type.
 func (c *converter) definition(id string) *schemav1.Definition {
 	d := c.types[id]
-	out := &schemav1.Definition{Id: id, Name: nameOf(d.Type), Doc: clean(d.Doc)}
+	out := &schemav1.Definition{Id: id, Name: nameOf(d.Type, nil), Doc: clean(d.Doc)}
 	switch d.Form {
 	case model.Structure:
 		out.Form, out.Fields = schemav1.Definition_FORM_STRUCTURE, c.fields(d.Fields)
@@ -33,6 +33,10 @@ func (c *converter) definition(id string) *schemav1.Definition {
 		out.Form = schemav1.Definition_FORM_TEXT
 	case model.Binary:
 		out.Form = schemav1.Definition_FORM_BINARY
+	case model.Encoded:
+		out.Form, out.Type = schemav1.Definition_FORM_PLAIN, c.held(d.Underlying)
+	case model.Discriminated:
+		c.union(d, out)
 	default:
 		out.Form, out.Type = schemav1.Definition_FORM_PLAIN, c.typ(d.Underlying)
 		if isEnum(d) {
@@ -80,43 +84,33 @@ func values(d *model.Definition) []*schemav1.EnumValue {
 	return out
 }
 
-// nameOf returns the name of a type in generated code: its source name, followed by the names of its type arguments.
-func nameOf(t *model.Type) string {
+// nameOf returns the name of a type in generated code: its source name, followed by the names of its type arguments. If prefix is not nil, it gives the text
+// before each declared name.
+func nameOf(t *model.Type, prefix func(model.Name) string) string {
 	t = t.Target()
 	var b strings.Builder
+	if prefix != nil {
+		b.WriteString(prefix(t.Name))
+	}
 	switch {
 	case t.Name.Name != "":
 		b.WriteString(exported(t.Name.Name))
 	case t.Kind.Word() != "":
 		b.WriteString(exported(t.Kind.Word()))
 	case t.Kind == model.Map:
-		b.WriteString(nameOf(t.Key) + nameOf(t.Elem) + "Map")
+		b.WriteString(nameOf(t.Key, prefix) + nameOf(t.Elem, prefix) + "Map")
 	case t.Kind == model.Slice, t.Kind == model.Array:
-		b.WriteString(nameOf(t.Elem) + "List")
+		b.WriteString(nameOf(t.Elem, prefix) + "List")
 	case t.Elem != nil:
-		b.WriteString(nameOf(t.Elem))
+		b.WriteString(nameOf(t.Elem, prefix))
 	default:
 		b.WriteString("Structure")
 	}
 	for _, a := range t.Args {
-		b.WriteString(nameOf(a))
+		b.WriteString(nameOf(a, prefix))
 	}
 	return b.String()
 }
 
 // exported returns the name with its first letter in upper case.
 func exported(name string) string { return strings.ToUpper(name[:1]) + name[1:] }
-
-// distinguish prefixes the package name to each name that several definitions share. Definitions of the package m keep
-// their names.
-func distinguish(definitions []*schemav1.Definition, m *model.Package) {
-	count := map[string]int{}
-	for _, d := range definitions {
-		count[d.GetName()]++
-	}
-	for _, d := range definitions {
-		if t := m.Types[d.GetId()]; count[d.GetName()] > 1 && t != nil && t.Type.Name.Path != m.Path && t.Type.Name.Package != "" {
-			d.Name = exported(t.Type.Name.Package) + d.GetName()
-		}
-	}
-}

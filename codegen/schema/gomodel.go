@@ -16,14 +16,14 @@ const runtimePath = "github.com/mobula-dev/mobula/clients/go/mobula"
 // Model returns the model of a Go package that calls the module that a schema describes, with Go names. The package declares the schema's types itself.
 func Model(s *schemav1.Schema) (*model.Package, error) {
 	s = Lift(s)
-	g := &goModel{schema: s, definitions: map[string]*schemav1.Definition{}, actors: map[string]string{}, scope: Scope{Language: "Go"}}
+	g := &goModel{schema: s, definitions: map[string]*schemav1.Definition{}, actors: map[string]string{}, unions: map[string]bool{}, scope: Scope{Language: "Go"}}
 	out := &model.Package{Name: packageName(s.GetName()), Doc: s.GetDoc(), Types: model.Types{}}
 	g.scope.Fresh("mobulaFuncs")
 	for _, a := range s.GetActors() {
 		g.actors[a.GetId()] = GoName(a.GetName())
 	}
 	for _, d := range s.GetDefinitions() {
-		g.definitions[d.GetId()] = d
+		g.definitions[d.GetId()], g.unions[GoName(d.GetName())] = d, d.GetForm() == schemav1.Definition_FORM_UNION
 		if err := g.scope.Take(GoName(d.GetName()), d.GetName(), d.GetId()); err != nil {
 			return nil, err
 		}
@@ -34,6 +34,9 @@ func Model(s *schemav1.Schema) (*model.Package, error) {
 			return nil, err
 		}
 		out.Types[m.Type.ID()] = m
+		if m.Form == model.Discriminated {
+			out.Registered = append(out.Registered, m)
+		}
 	}
 	for _, f := range s.GetFunctions() {
 		m, err := g.function(&g.scope, f, f.GetName(), "", model.OnTask)
@@ -63,6 +66,8 @@ type goModel struct {
 	definitions map[string]*schemav1.Definition
 	// actors maps the id of each actor to its Go name.
 	actors map[string]string
+	// unions has the Go names of the discriminated unions, which are interfaces.
+	unions map[string]bool
 	scope  Scope
 }
 
@@ -151,7 +156,7 @@ func (g *goModel) function(scope *Scope, f *schemav1.Function, name, outer strin
 			sig.Params = append(sig.Params, param)
 		case p.GetOptional():
 			param.Name, param.Doc = GoName(p.GetName()), defaultOf(p)
-			if cannotBeNil(param.Type) { // nil means that the argument is not given
+			if g.cannotBeNil(param.Type) { // nil means that the argument is not given
 				param.Type = &model.Type{Kind: model.Pointer, Elem: param.Type}
 			}
 			sig.Optional = append(sig.Optional, param)
@@ -226,7 +231,7 @@ func (g *goModel) typ(t *schemav1.Type) *model.Type {
 	case schemav1.Type_KIND_MAP:
 		return &model.Type{Kind: model.Map, Key: g.typ(t.GetKey()), Elem: element()}
 	case schemav1.Type_KIND_OPTIONAL:
-		if e := element(); e.Kind == model.Slice || e.Kind == model.Map || e.Kind == model.Any || e.Kind == model.Pointer || e.Kind == model.Error {
+		if e := element(); !g.cannotBeNil(e) {
 			return e // This type can already be nil.
 		}
 		return &model.Type{Kind: model.Pointer, Elem: element()}
@@ -279,7 +284,7 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 				return nil, err
 			}
 			t := g.typ(f.GetType())
-			if f.GetOptional() && cannotBeNil(t) { // nil means that the field is not given, because the zero value is a valid value
+			if f.GetOptional() && g.cannotBeNil(t) { // nil means that the field is not given, because the zero value is a valid value
 				t = &model.Type{Kind: model.Pointer, Elem: t}
 			}
 			tag := fmt.Sprintf("mobula:%q", f.GetName())
@@ -297,6 +302,8 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 			}
 			out.Constants = append(out.Constants, k)
 		}
+	case schemav1.Definition_FORM_UNION:
+		g.union(d, out)
 	case schemav1.Definition_FORM_TEXT:
 		out.Underlying = &model.Type{Kind: model.String}
 	case schemav1.Definition_FORM_BINARY:
@@ -308,6 +315,6 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 }
 
 // cannotBeNil reports whether a type has no nil value.
-func cannotBeNil(t *model.Type) bool {
-	return !slices.Contains([]model.Kind{model.Slice, model.Map, model.Any, model.Pointer, model.Error}, t.Kind)
+func (g *goModel) cannotBeNil(t *model.Type) bool {
+	return !g.unions[t.ID()] && !slices.Contains([]model.Kind{model.Slice, model.Map, model.Any, model.Pointer, model.Error}, t.Kind)
 }

@@ -102,7 +102,7 @@ func Read(text []byte) ([]*schemav1.Schema, error) {
 
 // Check returns the first error in a schema, with its location.
 func Check(s *schemav1.Schema) error {
-	c := &check{ids: map[string]bool{}}
+	c := &check{ids: map[string]bool{}, structures: map[string]bool{}}
 	switch {
 	case s.GetLanguage() == schemav1.Language_LANGUAGE_UNSPECIFIED || schemav1.Language_name[int32(s.GetLanguage())] == "":
 		return fmt.Errorf("language: it is not one of LANGUAGE_GO, LANGUAGE_PYTHON and LANGUAGE_TYPESCRIPT")
@@ -118,7 +118,7 @@ func Check(s *schemav1.Schema) error {
 		if d.GetId() == "" || c.ids[d.GetId()] {
 			return c.errorf("its id is missing, or another definition has the same id")
 		}
-		c.ids[d.GetId()] = true
+		c.ids[d.GetId()], c.structures[d.GetId()] = true, d.GetForm() == schemav1.Definition_FORM_STRUCTURE
 	}
 	for i, d := range s.GetDefinitions() {
 		c.at = []string{fmt.Sprintf("definitions[%d] %s", i, d.GetId())}
@@ -150,8 +150,9 @@ func Check(s *schemav1.Schema) error {
 
 // check is the state of Check.
 type check struct {
-	at  []string
-	ids map[string]bool
+	at []string
+	// ids are those of all definitions, and structures are those of the structures.
+	ids, structures map[string]bool
 }
 
 func (c *check) errorf(format string, args ...any) error {
@@ -206,6 +207,8 @@ func (c *check) definition(d *schemav1.Definition) error {
 		return c.typ(d.GetType(), 0)
 	case schemav1.Definition_FORM_ENUM:
 		return c.enum(d)
+	case schemav1.Definition_FORM_UNION:
+		return c.union(d)
 	case schemav1.Definition_FORM_ERROR, schemav1.Definition_FORM_STRUCTURE:
 		if d.GetForm() == schemav1.Definition_FORM_ERROR && d.GetError() == "" {
 			return c.errorf("an error needs the name under which it is registered")

@@ -57,7 +57,7 @@ func (s *Scope) Fresh(name string) string {
 }
 
 // Lift returns a copy of a schema in which each anonymous structure is a definition, named after the place where it is
-// used. Generators then need no support for anonymous structures.
+// used. Generators then need no support for anonymous structures. A structure that is only a case of a union loses its discriminator.
 func Lift(s *schemav1.Schema) *schemav1.Schema {
 	s = proto.CloneOf(s)
 	taken := map[string]bool{}
@@ -117,6 +117,7 @@ func Lift(s *schemav1.Schema) *schemav1.Schema {
 	for _, id := range slices.Sorted(maps.Keys(lifted)) {
 		s.Definitions = append(s.Definitions, lifted[id])
 	}
+	dropDiscriminators(s)
 	return s
 }
 

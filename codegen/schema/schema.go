@@ -42,7 +42,7 @@ func Of(m *model.Package) *schemav1.Schema {
 	}
 	out.Definitions = append(out.Definitions, c.definitions()...)
 	slices.SortFunc(out.Definitions, func(a, b *schemav1.Definition) int { return strings.Compare(a.GetId(), b.GetId()) })
-	distinguish(out.GetDefinitions(), m)
+	distinguish(out, m)
 	return out
 }
 
@@ -76,7 +76,7 @@ func (c *converter) functions(f *model.Function) []*schemav1.Function {
 		for i, p := range in.Signature.Results {
 			result := &schemav1.Parameter{Name: named(p.Name), Type: c.typ(p.Type)}
 			if fails { // A function that can return an error is assumed to return a non-nil value on success.
-				pointer := result.GetType().GetKind() == schemav1.Type_KIND_OPTIONAL
+				pointer := result.GetType().GetKind() == schemav1.Type_KIND_OPTIONAL || c.isInterface(p.Type)
 				result.Type = c.held(p.Type)
 				// The type stays as it is, because an optional type would break the contracts of existing stubs.
 				result.Optional = pointer && result.GetType().GetKind() != schemav1.Type_KIND_OPTIONAL && slices.Contains(in.Signature.NilResults, i)
@@ -218,7 +218,7 @@ func (c *converter) declared(t *model.Type) *schemav1.Type {
 		return &schemav1.Type{Kind: schemav1.Type_KIND_TENSOR}
 	case model.Message, model.AnyMessage:
 		return &schemav1.Type{Kind: schemav1.Type_KIND_MESSAGE}
-	case model.Plain, model.Structure, model.Text, model.Binary:
+	case model.Plain, model.Structure, model.Text, model.Binary, model.Encoded, model.Discriminated:
 		c.needed[id] = true
 	}
 	return &schemav1.Type{Kind: schemav1.Type_KIND_DECLARED, Id: id}
@@ -240,7 +240,16 @@ func (c *converter) fieldType(f model.Field) *schemav1.Type {
 	if kind := f.Type.Target().Kind; (kind == model.Int64 || kind == model.Uint64) && slices.Contains(options, "string") {
 		return number(schemav1.Type_KIND_INT, 0)
 	}
+	if c.isInterface(f.Type) {
+		return &schemav1.Type{Kind: schemav1.Type_KIND_OPTIONAL, Element: c.typ(f.Type)}
+	}
 	return c.typ(f.Type)
+}
+
+// isInterface reports whether a type is an interface that has a union or a codec.
+func (c *converter) isInterface(t *model.Type) bool {
+	d := c.types[t.ID()]
+	return d != nil && d.Interface
 }
 
 // ResultType returns the type of a result as callers see it: an optional result may be nil.

@@ -325,6 +325,8 @@ func (r reader) declared(d *schemav1.Definition, v any, at string) (any, error) 
 	switch d.GetForm() {
 	case schemav1.Definition_FORM_STRUCTURE:
 		return r.value(&schemav1.Type{Kind: schemav1.Type_KIND_STRUCTURE, Fields: d.GetFields()}, v, at)
+	case schemav1.Definition_FORM_UNION:
+		return r.union(d, v, at)
 	case schemav1.Definition_FORM_BINARY:
 		return r.value(&schemav1.Type{Kind: schemav1.Type_KIND_BYTES}, v, at)
 	case schemav1.Definition_FORM_TEXT:

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"math/big"
 	"strings"
@@ -23,6 +24,25 @@ const kinds = `{"language": "LANGUAGE_GO", "module": "example.com/kinds", "name"
     {"id": "Item", "name": "Item", "form": "FORM_STRUCTURE", "fields": [{"name": "Status", "type": {"kind": "KIND_DECLARED", "id": "Status"}}]},
     {"id": "Status", "name": "Status", "form": "FORM_ENUM", "type": {"kind": "KIND_INT"}, "values": [{"name": "StatusOpen", "number": "0"}, {"name": "StatusDone", "number": "1"}]}]
 }`
+
+func TestAUnionIsReadAsTheCaseOfItsTag(t *testing.T) {
+	t.Parallel()
+	schemas, err := Read([]byte(`{"language": "LANGUAGE_TYPESCRIPT", "module": "m", "name": "m",
+		"functions": [{"name": "f", "id": "f", "parameters": [{"name": "r", "type": {"kind": "KIND_DECLARED", "id": "R"}}]}],
+		"definitions": [{"id": "R", "name": "R", "form": "FORM_UNION", "discriminator": "isOk", "type": {"kind": "KIND_BOOL"},
+			"fields": [{"name": "true", "type": {"kind": "KIND_STRUCTURE", "fields": [{"name": "n", "type": {"kind": "KIND_INT"}}]}}]}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]string{
+		`[{"is_ok": true, "n": 1}]`: "[map[isOk:true n:1]] <nil>",
+		`[{"isOk": false}]`:         `[] r must be an object whose field isOk is one of ["true"]`,
+	} {
+		if got := fmt.Sprint(Arguments(schemas[0], schemas[0].GetFunctions()[0], []byte(text))); got != want {
+			t.Errorf("%s is read as %s, want %s", text, got, want)
+		}
+	}
+}
 
 func TestArgumentsAreReadByTheirTypes(t *testing.T) {
 	t.Parallel()

@@ -22,7 +22,7 @@ import (
 func Module(s *schemav1.Schema, header string) ([]byte, error) {
 	f := &file{
 		schema: schema.Lift(s), scope: schema.Scope{Language: "TypeScript"}, names: map[string]string{}, types: map[string]*schemav1.Definition{},
-		imports: map[string]bool{}, shaped: map[string]bool{},
+		imports: map[string]bool{}, shaped: map[string]bool{}, shapeNames: map[string]string{},
 	}
 	if err := f.take(); err != nil {
 		return nil, err
@@ -45,6 +45,8 @@ type file struct {
 	types map[string]*schemav1.Definition
 	// imports are the names that are imported from mobula; types begin with "type ".
 	imports map[string]bool
+	// shapeNames maps the ids of structures and unions to the names of their shapes.
+	shapeNames map[string]string
 	// shaped holds the plain definitions that are being visited, so that recursive types terminate.
 	shaped map[string]bool
 }
@@ -117,10 +119,8 @@ func (f *file) take() error {
 		}
 	}
 	for _, d := range f.schema.GetDefinitions() {
-		if d.GetForm() == schemav1.Definition_FORM_STRUCTURE {
-			if err := f.scope.Take(f.shapeName(d.GetId()), "the shape of "+d.GetName(), d.GetId()); err != nil {
-				return err
-			}
+		if d.GetForm() == schemav1.Definition_FORM_STRUCTURE || d.GetForm() == schemav1.Definition_FORM_UNION {
+			f.shapeNames[d.GetId()] = f.scope.Fresh(schema.Camel(f.names[d.GetId()]) + "Shape")
 		}
 	}
 	return nil

@@ -226,7 +226,7 @@ func or(text, other string) string {
 func (f *file) declaredShape(id string) string {
 	d := f.types[id]
 	switch d.GetForm() {
-	case schemav1.Definition_FORM_STRUCTURE:
+	case schemav1.Definition_FORM_STRUCTURE, schemav1.Definition_FORM_UNION:
 		return f.shapeName(id)
 	case schemav1.Definition_FORM_BINARY:
 		return "stubs.bytes"
@@ -242,8 +242,8 @@ func (f *file) declaredShape(id string) string {
 	}
 }
 
-// shapeName returns the name of the constant with the shape of a structure.
-func (f *file) shapeName(id string) string { return schema.Camel(f.names[id]) + "Shape" }
+// shapeName returns the name of the constant with the shape of a structure or a union.
+func (f *file) shapeName(id string) string { return f.shapeNames[id] }
 
 // writes reports whether values of a type must be converted before they are sent.
 func (f *file) writes(t *schemav1.Type) bool {
@@ -261,7 +261,7 @@ func (f *file) writes(t *schemav1.Type) bool {
 			defer delete(f.shaped, t.GetId())
 			return f.writes(d.GetType())
 		}
-		return d.GetForm() == schemav1.Definition_FORM_STRUCTURE
+		return f.shapeName(t.GetId()) != ""
 	default:
 		return false
 	}
@@ -282,6 +282,8 @@ func (f *file) definitions() error {
 			err = f.structure(d)
 		case schemav1.Definition_FORM_ERROR:
 			err = f.failure(d)
+		case schemav1.Definition_FORM_UNION:
+			f.union(d)
 		case schemav1.Definition_FORM_TEXT:
 			f.doc("", d.GetDoc())
 			f.p("export type %s = string;", name)

@@ -92,6 +92,10 @@ func (c *comparison) fits(from, to *Type, at string, swapped bool) {
 	switch {
 	case from.Kind == Union || to.Kind == Union:
 		c.union(from, to, at, swapped)
+	case (from.discriminator() == "") != (to.discriminator() == ""):
+		c.differs(from, to, at, swapped)
+	case from.discriminator() != "":
+		c.cases(from, to, at, swapped)
 	case from.Kind == Structure && to.Kind == Structure:
 		c.fields(from, to, at, swapped)
 	case from.Kind == Structure && to.Kind == Map:
@@ -116,12 +120,17 @@ func (c *comparison) fits(from, to *Type, at string, swapped bool) {
 		}
 	case from.Kind == Int && (to.Kind == Float || to.Kind == Complex), from.Kind == Float && to.Kind == Complex, from.Kind == Nil && takesNil:
 	default:
-		caller, function := from, to
-		if swapped {
-			caller, function = to, from
-		}
-		c.add(at + " is " + function.String() + ", and its callers have " + caller.String())
+		c.differs(from, to, at, swapped)
 	}
+}
+
+// differs notes that two types have nothing in common.
+func (c *comparison) differs(from, to *Type, at string, swapped bool) {
+	caller, function := from, to
+	if swapped {
+		caller, function = to, from
+	}
+	c.add(at + " is " + function.String() + ", and its callers have " + caller.String())
 }
 
 // union checks alternatives: each of the sender's has to fit one of the reader's.

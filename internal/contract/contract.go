@@ -10,6 +10,8 @@
 // so that it can stand in generated code and travel with a call. Types are nil, bool, int, float, complex, text, bytes, time, duration, error, message and any; [T] is a
 // list or an array, {K: V} a map, (A, B) a tuple, <A|B> a union, *T a ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of
 // arguments, and limit= is given by its name only. The result ...T is a stream.
+//
+// A discriminated union is written like a structure, with a field for each case: Shape{kind=circle Circle, kind=square Square}.
 package contract
 
 import (

@@ -19,8 +19,8 @@ func Of(s *schemav1.Schema) string {
 		w.function(f)
 	}
 	for _, d := range s.GetDefinitions() {
-		if d.GetForm() == schemav1.Definition_FORM_STRUCTURE {
-			w.lines = append(w.lines, d.GetName()+w.fields(d.GetFields()))
+		if d.GetForm() == schemav1.Definition_FORM_STRUCTURE || d.GetForm() == schemav1.Definition_FORM_UNION {
+			w.lines = append(w.lines, d.GetName()+w.fields(d))
 		}
 	}
 	slices.Sort(w.lines)
@@ -113,17 +113,21 @@ func (w *writer) function(f *schemav1.Function) {
 	w.lines = append(w.lines, strings.Join(words, " "))
 }
 
-func (w *writer) fields(fields []*schemav1.Field) string {
+// fields writes the fields of a structure, or the cases of a union.
+func (w *writer) fields(d *schemav1.Definition) string {
 	var out []string
-	for _, f := range fields {
-		if strings.ContainsAny(f.GetName(), " ,(){}\n") {
+	for _, f := range d.GetFields() {
+		name := f.GetName()
+		if d.GetForm() == schemav1.Definition_FORM_UNION {
+			name = CaseName(d.GetDiscriminator(), name)
+		} else if strings.ContainsAny(name, " ,(){}=\n") {
 			continue // which no contract can name
 		}
 		t := w.typ(f.GetType())
 		if f.GetOptional() {
 			t = strings.TrimSuffix(t, "?") + "?"
 		}
-		out = append(out, f.GetName()+" "+t)
+		out = append(out, name+" "+t)
 	}
 	return "{" + strings.Join(out, ", ") + "}"
 }
@@ -176,7 +180,7 @@ func (w *writer) join(types []*schemav1.Type, between string) string {
 
 func (w *writer) declared(d *schemav1.Definition) string {
 	switch d.GetForm() {
-	case schemav1.Definition_FORM_STRUCTURE:
+	case schemav1.Definition_FORM_STRUCTURE, schemav1.Definition_FORM_UNION:
 		return d.GetName()
 	case schemav1.Definition_FORM_TEXT:
 		return "text"

@@ -156,6 +156,8 @@ func (d described) problem(root string, err error) parse.Problem {
 		p.Code, p.What, p.Why, p.Fix = parse.NoCrossLanguageName, name.What, name.Why, name.Fix
 		if at, ok := d.places[name.ID]; ok {
 			p.Path, p.Line, p.Column = parse.Relative(root, at.Filename), at.Line, at.Column
+		} else if d.places != nil && strings.Contains(name.ID, ".") && !strings.HasPrefix(name.ID, d.GetModule()+".") {
+			p.Fix = name.ID + " belongs to another module, so declare a codec for it with //mobula:codec"
 		}
 	}
 	return p

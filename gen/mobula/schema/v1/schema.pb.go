@@ -238,6 +238,10 @@ const (
 	Definition_FORM_BINARY Definition_Form = 5
 	// An error with `fields`, which callers recognize by its registered name.
 	Definition_FORM_ERROR Definition_Form = 6
+	// A discriminated union. Each of `fields` is a case: its name is the case's tag as text, and its type is a structure.
+	// A value is sent as that structure, with the tag in the field `discriminator`. The tags have the type `type`, which
+	// is a string, an integer or a bool.
+	Definition_FORM_UNION Definition_Form = 7
 )
 
 // Enum value maps for Definition_Form.
@@ -250,6 +254,7 @@ var (
 		4: "FORM_TEXT",
 		5: "FORM_BINARY",
 		6: "FORM_ERROR",
+		7: "FORM_UNION",
 	}
 	Definition_Form_value = map[string]int32{
 		"FORM_UNSPECIFIED": 0,
@@ -259,6 +264,7 @@ var (
 		"FORM_TEXT":        4,
 		"FORM_BINARY":      5,
 		"FORM_ERROR":       6,
+		"FORM_UNION":       7,
 	}
 )
 
@@ -903,14 +909,16 @@ type Definition struct {
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
 	// How values are sent.
 	Form Definition_Form `protobuf:"varint,4,opt,name=form,proto3,enum=mobula.schema.v1.Definition_Form" json:"form,omitempty"`
-	// The underlying type of a plain type or an enum.
+	// The underlying type of a plain type or an enum, or the type of a union's tags.
 	Type *Type `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
-	// Fields of a structure or an error, in the order of the source.
+	// Fields of a structure or an error, in the order of the source, or the cases of a union.
 	Fields []*Field `protobuf:"bytes,6,rep,name=fields,proto3" json:"fields,omitempty"`
 	// Values of an enum, in the order of the source.
 	Values []*EnumValue `protobuf:"bytes,7,rep,name=values,proto3" json:"values,omitempty"`
 	// Name under which an error is registered.
-	Error         string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	// The name of the field that has the tag of a union. The structure of a case need not list this field.
+	Discriminator string `protobuf:"bytes,9,opt,name=discriminator,proto3" json:"discriminator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -997,6 +1005,13 @@ func (x *Definition) GetValues() []*EnumValue {
 func (x *Definition) GetError() string {
 	if x != nil {
 		return x.Error
+	}
+	return ""
+}
+
+func (x *Definition) GetDiscriminator() string {
+	if x != nil {
+		return x.Discriminator
 	}
 	return ""
 }
@@ -1197,7 +1212,7 @@ const file_mobula_schema_v1_schema_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x04type\x18\x02 \x01(\v2\x16.mobula.schema.v1.TypeR\x04type\x12\x1a\n" +
 	"\boptional\x18\x03 \x01(\bR\boptional\x12\x10\n" +
-	"\x03doc\x18\x04 \x01(\tR\x03doc\"\xa2\x03\n" +
+	"\x03doc\x18\x04 \x01(\tR\x03doc\"\xd9\x03\n" +
 	"\n" +
 	"Definition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -1207,7 +1222,8 @@ const file_mobula_schema_v1_schema_proto_rawDesc = "" +
 	"\x04type\x18\x05 \x01(\v2\x16.mobula.schema.v1.TypeR\x04type\x12/\n" +
 	"\x06fields\x18\x06 \x03(\v2\x17.mobula.schema.v1.FieldR\x06fields\x123\n" +
 	"\x06values\x18\a \x03(\v2\x1b.mobula.schema.v1.EnumValueR\x06values\x12\x14\n" +
-	"\x05error\x18\b \x01(\tR\x05error\"\x7f\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12$\n" +
+	"\rdiscriminator\x18\t \x01(\tR\rdiscriminator\"\x8f\x01\n" +
 	"\x04Form\x12\x14\n" +
 	"\x10FORM_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1217,7 +1233,9 @@ const file_mobula_schema_v1_schema_proto_rawDesc = "" +
 	"\tFORM_TEXT\x10\x04\x12\x0f\n" +
 	"\vFORM_BINARY\x10\x05\x12\x0e\n" +
 	"\n" +
-	"FORM_ERROR\x10\x06\"j\n" +
+	"FORM_ERROR\x10\x06\x12\x0e\n" +
+	"\n" +
+	"FORM_UNION\x10\a\"j\n" +
 	"\tEnumValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03doc\x18\x02 \x01(\tR\x03doc\x12\x18\n" +

@@ -16,6 +16,10 @@ func Contract(t reflect.Type, seen map[reflect.Type]*contract.Type) *contract.Ty
 	}
 	out := new(contract.Type)
 	seen[t] = out
+	if form := declaredForm(t); form != nil {
+		form.describe(t, out, seen)
+		return out
+	}
 	switch t {
 	case timeType:
 		out.Kind = contract.Time

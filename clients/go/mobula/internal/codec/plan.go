@@ -107,6 +107,9 @@ func (c *compiler) part(t, part reflect.Type, step string) (*plan, *TypeError) {
 
 // compile fills pl.
 func (c *compiler) compile(pl *plan) *TypeError {
+	if form := declaredForm(pl.typ); form != nil {
+		return form.compile(c, pl)
+	}
 	if done, err := c.special(pl); done || err != nil {
 		return err
 	}
@@ -156,11 +159,11 @@ func (c *compiler) byKind(pl *plan) *TypeError {
 	case reflect.Pointer:
 		return c.pointer(pl)
 	case reflect.Interface:
-		return unsendable("its reader cannot know which type to create; use a concrete type, or any for plain data")
+		return unsendable("its reader cannot know which type to create; use a concrete type, or list its types with //mobula:union and run go generate")
 	case reflect.Func, reflect.Chan:
-		return unsendable("functions and channels do not cross processes; make it a string name or mark it mobula:\"-\"")
+		return unsendable("functions and channels do not cross processes; make it a string name or mark it mobula:\"-\"" + orCodec)
 	default: // uintptr, unsafe.Pointer
-		return unsendable("an address means nothing in another process; make it a number or mark it mobula:\"-\"")
+		return unsendable("an address means nothing in another process; make it a number or mark it mobula:\"-\"" + orCodec)
 	}
 }
 
@@ -197,7 +200,7 @@ func (c *compiler) special(pl *plan) (bool, *TypeError) {
 		return true, nil
 	}
 	if isBigFloat(t) {
-		return false, unsendable("its text form loses the precision; send a string and the precision")
+		return false, unsendable("its text form loses the precision; declare a codec for it with //mobula:codec")
 	}
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface {
 		return false, nil
@@ -271,7 +274,7 @@ func mayBePromoted(t reflect.Type, of func(reflect.Type) bool) (bool, *TypeError
 		return false, nil
 	case hidden != "":
 		return false, unsendable("it embeds " + from.Type.String() + ", whose methods may encode that field alone and lose " + hidden +
-			"; give the embedded field a name")
+			"; give the embedded field a name" + orCodec)
 	default:
 		return true, nil
 	}

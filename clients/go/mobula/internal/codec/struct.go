@@ -67,8 +67,14 @@ func (c *compiler) structure(pl *plan) *TypeError {
 		return err
 	}
 	if len(b.fields) == 0 && len(b.hidden) > 0 && !b.ignores {
-		return unsendable("it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler")
+		return unsendable("it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler" + orCodec)
 	}
+	b.fill(pl)
+	return nil
+}
+
+// fill makes pl send the fields that were gathered.
+func (b *fieldsOf) fill(pl *plan) {
 	smallsort.Func(b.fields, func(x, y field) int { return bytes.Compare(x.key, y.key) })
 	byName := fieldIndex{exact: make(map[string]int, len(b.fields)), folded: make(map[string]int, len(b.fields))}
 	optional := false
@@ -87,7 +93,6 @@ func (c *compiler) structure(pl *plan) *TypeError {
 		}
 	}
 	pl.dec = func(d *Decoder, p unsafe.Pointer) error { return d.fields(fields, &byName, p) }
-	return nil
 }
 
 // fieldsOf gathers the fields of one struct.
@@ -111,7 +116,7 @@ type hidden struct {
 }
 
 // ErrHidden is what a TypeError wraps when an unexported field holds something.
-var ErrHidden = errors.New("it is not exported, so its value would be lost; export it, or mark it mobula:\"-\" to omit it")
+var ErrHidden = errors.New("it is not exported, so its value would be lost; export it, or mark it mobula:\"-\" to omit it" + orCodec)
 
 // losesNothing returns an error if a hidden field of the struct at p holds something.
 func (e *Encoder) losesNothing(fields []hidden, p unsafe.Pointer) error {
@@ -147,7 +152,7 @@ func (b *fieldsOf) add(t reflect.Type, offset uintptr, path string) *TypeError {
 		case !f.IsExported():
 			b.hidden = append(b.hidden, hidden{typ: f.Type, step: path + "." + f.Name, offset: offset + f.Offset, empty: emptiness(f.Type)})
 			if f.Anonymous && loses(f.Type) {
-				return unsendable("it embeds " + f.Type.String() + ", an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:\"-\"")
+				return unsendable("it embeds " + f.Type.String() + ", an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:\"-\"" + orCodec)
 			}
 		default:
 			if err := b.field(t, f, name, omit, offset, path); err != nil {
@@ -193,7 +198,7 @@ func (b *fieldsOf) flattens(f reflect.StructField) bool {
 	if !f.Anonymous || f.Type.Kind() != reflect.Struct || f.Tag.Get("mobula") != "" {
 		return false
 	}
-	if native(f.Type) != nil {
+	if form := declaredForm(f.Type); native(f.Type) != nil || form != nil && !form.flattens() {
 		return false
 	}
 	for _, m := range methodForms {
@@ -223,7 +228,7 @@ func loses(t reflect.Type) bool {
 func (b *fieldsOf) field(t reflect.Type, f reflect.StructField, name, omit string, offset uintptr, path string) *TypeError {
 	step := path + "." + f.Name
 	if b.names[name] {
-		err := unsendable(fmt.Sprintf("two fields have the name %q; give one another name with a mobula tag", name))
+		err := unsendable(fmt.Sprintf("two fields have the name %q; give one another name with a mobula tag"+orCodec, name))
 		err.GoType = f.Type.String()
 		_ = at(err, t, step) // adds the step to err itself
 		return err
