@@ -44,12 +44,12 @@ func TestTheDeclaredTypeArrives(t *testing.T) { //nolint:tparallel // one seed i
 	}
 }
 
-// buildSamples writes a module for each language, generates all stubs, and builds everything.
-func buildSamples(t *testing.T, generator string, samples []sample) (dir string, env []string, python string) {
+// writeModule writes a Go module with the files of an archive in testdata. It appends the texts in more to the files of their names.
+func writeModule(t *testing.T, archive string, more map[string]string) (dir string, env []string, python string) {
 	t.Helper()
 	dir, env, python = setUp(t)
 	root := filepath.Dir(filepath.Dir(filepath.Dir(python)))
-	dir = filepath.Join(dir, "declared")
+	dir = filepath.Join(dir, archive)
 	env = append(env, "PYTHONPATH="+dir, "MOBULA_GO_PROGRAM="+filepath.Join(dir, "program"))
 	read := func(path string) string {
 		data, err := os.ReadFile(path)
@@ -63,13 +63,8 @@ func buildSamples(t *testing.T, generator string, samples []sample) (dir string,
 		"go.mod": "module example.com/gomod\n" + requirements + "\nrequire github.com/mobula-dev/mobula v0.0.0\nreplace github.com/mobula-dev/mobula => " + root + "\n",
 		"go.sum": read(filepath.Join(root, "go.sum")),
 	}
-	for _, f := range txtar.Parse([]byte(read("testdata/declared.txtar"))).Files {
-		files[f.Name] = string(f.Data)
-	}
-	for _, s := range samples {
-		files["main.go"] += s.source(golang)
-		files["pymod.py"] += s.source(py)
-		files["tsmod.ts"] += s.source(ts)
+	for _, f := range txtar.Parse([]byte(read("testdata/" + archive + ".txtar"))).Files {
+		files[f.Name] = string(f.Data) + more[f.Name]
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -79,6 +74,20 @@ func buildSamples(t *testing.T, generator string, samples []sample) (dir string,
 			t.Fatal(err)
 		}
 	}
+	return dir, env, python
+}
+
+// buildSamples writes a module for each language, generates all stubs, and builds everything.
+func buildSamples(t *testing.T, generator string, samples []sample) (dir string, env []string, python string) {
+	t.Helper()
+	more := map[string]string{}
+	for _, s := range samples {
+		more["main.go"] += s.source(golang)
+		more["pymod.py"] += s.source(py)
+		more["tsmod.ts"] += s.source(ts)
+	}
+	dir, env, python = writeModule(t, "declared", more)
+	root := filepath.Dir(filepath.Dir(filepath.Dir(python)))
 	npm := filepath.Join(root, "clients", "typescript")
 	for _, command := range [][]string{
 		{python, "-m", "mobula.gen", "pymod", "-o", "pymod.json"},
@@ -133,7 +142,9 @@ func routes(caller, callee language) map[string]view {
 	}
 	if caller != golang {
 		all["own-function"] = view{declaredIn: caller, readIn: caller, zoneless: callee == ts}
-		all["own-untyped"] = inCaller
+		untyped := inCaller
+		untyped.instances = true
+		all["own-untyped"] = untyped
 	}
 	return all
 }

@@ -106,7 +106,13 @@ func setUp(t *testing.T) (dir string, env []string, python string) {
 // run runs a program to its end and returns what it prints.
 func run(t *testing.T, dir string, env []string, command ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	return runFor(t, waitLimit, dir, env, command...)
+}
+
+// runFor is run with another time limit.
+func runFor(t *testing.T, limit time.Duration, dir string, env []string, command ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Env = dir, env

@@ -52,6 +52,8 @@ const (
 	numberMapKind // a map with integer keys, which are of type number in TypeScript
 	optionalKind
 	structKind
+	unionKind // a sealed interface or an interface with a directive in Go, and a discriminated union elsewhere
+	codecKind // a type with a codec in Go and TypeScript, and its encoded type in Python
 	kindCount
 )
 
@@ -59,8 +61,13 @@ const (
 type typ struct {
 	kind   kind
 	elem   *typ
-	name   string // of a struct
+	name   string // of a struct, a union or a type with a codec
 	fields []*typ // by the index in fieldNames
+	cases  []*typ // of a union
+	// isCase marks a struct that is a case of a union. Its name is its tag.
+	isCase bool
+	// byPointer marks a case or a codec for which Go uses a pointer, and listed marks a union whose cases Go lists in a directive.
+	byPointer, listed bool
 	// hasDefault marks a field that is a list of texts, and that Python and TypeScript may leave out.
 	hasDefault bool
 }
@@ -71,9 +78,15 @@ var (
 	mapKeys    = []string{"Some_key", "otherKey"}
 )
 
-// sample is a type and a value of it. A value is a scalar, nil, or a []any of the elements, the entries or the fields.
+// sample is a type and a value of it. A value is a scalar, nil, a chosen, or a []any of the elements, the entries or the fields.
 type sample struct {
 	name  string
+	typ   *typ
+	value any
+}
+
+// chosen is a value of a union.
+type chosen struct {
 	typ   *typ
 	value any
 }
@@ -91,7 +104,7 @@ func newSamples(r *rand.Rand) []sample {
 		case i < int(kindCount)+3: // and so do lists that Go sends as arrays
 			t = &typ{kind: listKind, elem: &typ{kind: []kind{intKind, floatKind, boolKind}[i-int(kindCount)]}}
 		default:
-			t = g.typ([]kind{structKind, structKind, listKind, recordKind}[r.IntN(4)], 3)
+			t = g.typ([]kind{structKind, structKind, listKind, recordKind, unionKind, codecKind}[r.IntN(6)], 3)
 		}
 		samples = append(samples, sample{name, t, g.value(t)})
 	}
@@ -110,12 +123,26 @@ func (g *sampler) typ(k kind, depth int) *typ {
 		if depth <= 1 {
 			return &typ{kind: kind(g.IntN(int(timeKind) + 1))}
 		}
-		return g.typ([]kind{kind(g.IntN(int(kindCount))), listKind, structKind}[g.IntN(5)%4%3], depth-1)
+		return g.typ([]kind{kind(g.IntN(int(kindCount))), kind(g.IntN(int(kindCount))), kind(g.IntN(int(kindCount))), listKind, structKind, unionKind, codecKind}[g.IntN(7)], depth-1)
 	}
 	t := &typ{kind: k}
 	switch {
 	case k == optionalKind:
 		t.elem = &typ{kind: kind(g.IntN(int(textKind) + 1))}
+	case k == unionKind:
+		g.structs++
+		t.name, t.listed = fmt.Sprint(g.prefix, g.structs), g.IntN(2) == 0
+		for i := range 2 + g.IntN(2) {
+			c := g.typ(structKind, depth)
+			c.name, c.isCase, c.byPointer = fmt.Sprint(t.name, "Case", i), true, g.IntN(2) == 0
+			t.cases = append(t.cases, c)
+		}
+	case k == codecKind:
+		g.structs++
+		t.name, t.byPointer = fmt.Sprint(g.prefix, g.structs), g.IntN(2) == 0
+		for t.elem == nil || t.elem.kind == codecKind { // A codec must not return a type that has a codec.
+			t.elem = inner()
+		}
 	case k == structKind:
 		g.structs++
 		t.name = fmt.Sprint(g.prefix, g.structs)
@@ -152,6 +179,11 @@ func (g *sampler) value(t *typ) any {
 		return time.UnixMilli(g.Int64N(1 << 41)).In(time.FixedZone("", []int{0, 3600, -19800}[g.IntN(3)]))
 	case optionalKind:
 		return one(nil, g.value(t.elem))
+	case unionKind:
+		c := t.cases[g.IntN(len(t.cases))]
+		return chosen{c, g.value(c)}
+	case codecKind:
+		return g.value(t.elem)
 	case structKind:
 		for _, field := range t.fields {
 			parts = append(parts, g.value(field))
@@ -166,7 +198,10 @@ func (g *sampler) value(t *typ) any {
 
 // spell returns the type as a language writes it.
 func (t *typ) spell(l language) string {
-	if t.kind == structKind {
+	if t.kind == codecKind && l == py {
+		return t.elem.spell(l)
+	}
+	if t.name != "" {
 		return t.name
 	}
 	text := l.choose(
@@ -182,13 +217,21 @@ func (t *typ) spell(l language) string {
 
 // declare returns the declarations of the structs in the type, the innermost first.
 func (t *typ) declare(l language) string {
-	if t.elem != nil {
+	switch {
+	case t.kind == unionKind:
+		return t.declareUnion(l)
+	case t.kind == codecKind:
+		return t.elem.declare(l) + t.declareCodec(l)
+	case t.elem != nil:
 		return t.elem.declare(l)
 	}
 	if t.kind != structKind {
 		return ""
 	}
 	var inner, fields strings.Builder
+	if t.isCase {
+		fields.WriteString(strings.ReplaceAll(l.choose("", "    kind: Literal['@'] = '@'\n", "  kind: '@';\n"), "@", t.name))
+	}
 	for i, f := range t.fields {
 		inner.WriteString(f.declare(l))
 		format := l.choose("\t%s %s\n", "    %s: %s\n", "  %s: %s;\n")
@@ -201,11 +244,60 @@ func (t *typ) declare(l language) string {
 	return inner.String() + fmt.Sprintf(format, t.name, fields.String())
 }
 
+func (t *typ) declareUnion(l language) string {
+	var text strings.Builder
+	var names []string
+	method := map[bool]string{false: "is", true: "Is"}[t.listed] + t.name
+	for _, c := range t.cases {
+		text.WriteString(c.declare(l))
+		name := c.name
+		if l == golang {
+			name = c.star() + name
+			fmt.Fprintf(&text, "func (%s) %s() {}\n", name, method)
+		}
+		names = append(names, name)
+	}
+	if l != golang {
+		return text.String() + fmt.Sprintf(l.choose("", "%s = %s\n", "export type %s = %s;\n"), t.name, strings.Join(names, " | "))
+	}
+	if t.listed {
+		fmt.Fprintf(&text, "//mobula:union %s %s\n", t.name, strings.Join(names, " "))
+	}
+	return text.String() + fmt.Sprintf("type %s interface{ %s() }\n", t.name, method)
+}
+
+// star returns the prefix of a type that Go uses by pointer.
+func (t *typ) star() string { return map[bool]string{true: "*"}[t.byPointer] }
+
+// The declarations of a type $N whose codec sends a $W.
+const (
+	goCodec = `type $N struct{ hidden $W }
+func (v $N) Hidden() any { return v.hidden }
+//mobula:codec
+func Encode$N(v $*$N) $W { return v.hidden }
+//mobula:codec
+func Decode$N(w $W) ($*$N, error) { return $&$N{w}, nil }
+`
+	typeScriptCodec = `export class $N { constructor(readonly hidden: $W) {} }
+mobula.codec("$N", $N, { encode: (v): $W => v.hidden, decode: (w: $W) => new $N(w) });
+`
+)
+
+func (t *typ) declareCodec(l language) string {
+	fill := strings.NewReplacer("$N", t.name, "$W", t.elem.spell(l), "$*", t.star(), "$&", strings.ReplaceAll(t.star(), "*", "&"))
+	return fill.Replace(l.choose(goCodec, "", typeScriptCodec))
+}
+
 // literal returns an expression for a value. In Go, empty slices and maps are nil.
 func (t *typ) literal(l language, value any) string {
+	if t.kind == codecKind {
+		return fmt.Sprintf(l.choose(t.name+"{%s}", "%s", "new "+t.name+"(%s)"), t.elem.literal(l, value))
+	}
 	switch v := value.(type) {
 	case nil:
 		return l.choose("nil", "None", "null")
+	case chosen:
+		return l.choose(strings.ReplaceAll(v.typ.star(), "*", "&"), "", "") + v.typ.literal(l, v.value)
 	case []any:
 		if t.kind != optionalKind {
 			return t.composite(l, v)
@@ -235,6 +327,9 @@ func (t *typ) composite(l language, values []any) string {
 		return "nil"
 	}
 	var parts []string
+	if t.isCase && l == ts {
+		parts = append(parts, "kind: "+strconv.Quote(t.name))
+	}
 	for i, v := range values {
 		switch t.kind {
 		case listKind:
@@ -311,12 +406,23 @@ type view struct {
 	throughStub bool
 	// zoneless is true if the value has been in TypeScript, where a time has no zone.
 	zoneless bool
+	// instances is true if a value goes from TypeScript to TypeScript without a declared type, so that it keeps the classes that have codecs.
+	instances bool
 }
 
 // show returns what the function show of testdata/declared.txtar must print.
 func (v view) show(t *typ, value any) string {
 	parts, _ := value.([]any)
 	switch t.kind {
+	case unionKind:
+		c, _ := value.(chosen)
+		return v.show(c.typ, c.value)
+	case codecKind:
+		if v.readIn != v.declaredIn || v.readIn == py || v.readIn == ts && v.throughStub && !v.instances {
+			return v.show(t.elem, value)
+		}
+		v.throughStub = false
+		return "codec(" + v.show(t.elem, value) + ")"
 	case optionalKind:
 		if value == nil {
 			return "nil"
@@ -363,6 +469,9 @@ func (v view) showList(elem *typ, values []any) string {
 
 func (v view) showEntries(t *typ, values []any) string {
 	var parts []string
+	if t.isCase {
+		parts = append(parts, v.readIn.choose("Kind", "kind", "text:kind")+"=text:"+t.name)
+	}
 	for i, value := range values {
 		switch {
 		case t.kind == structKind && v.readIn == ts:

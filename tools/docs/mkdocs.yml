@@ -143,6 +143,7 @@ nav:
           - go/README.md
           - go/codegen.md
           - go/runtime.md
+          - go/types.md
       - TypeScript:
           - typescript/README.md
           - typescript/examples.md

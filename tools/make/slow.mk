@@ -36,6 +36,11 @@ simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, f
 random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on.
 	@$(GO_LONG_TEST) -timeout 0 -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 
+.PHONY: library-types
+library-types: $(GO_TEST_NEEDS) ## Send the types of Kubernetes, gonum and decimal.js between the languages. It downloads them.
+	@npm install --prefix .bin/library-types --no-save --ignore-scripts --no-audit --no-fund --loglevel=error decimal.js@10.6.0
+	@$(GO_LONG_TEST) -tags libraries -run TestTypesOfRealLibrariesArrive ./tests/languages
+
 fuzz-%: ## Run a third of the fuzz targets for FUZZ_TIME each. % is 1, 2 or 3.
 	@$(ALONE) $(FAST_LINK) tools/fuzz.sh $(FUZZ_TIME) $* 3
 

@@ -96,7 +96,7 @@ def test_every_rule_names_a_stage_and_existing_paths(rules, tracked):
         ("controlplane/replica", ["simulation-1"]),
         ("tests/deploy", ["deploy-test"]),
         ("tests/integration", ["remote-test-go"]),
-        ("tests/languages", ["types-test", "random-types", "collector-test"]),
+        ("tests/languages", ["types-test", "random-types", "library-types", "collector-test"]),
         ("tests/manyjobs", ["many-jobs"]),
         ("tests/simulator", ["cluster-simulation-test", "cluster-simulation-long"]),
     ],
