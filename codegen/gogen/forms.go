@@ -47,10 +47,12 @@ func (f *file) registerUnion(d *model.Definition) {
 	f.p("%s(%q, []%s[%s]{", f.stub("Union"), d.Discriminator, f.stub("Case"), f.spell(d.Type))
 	for _, c := range d.Cases {
 		tag, boxed := c.Tag, ""
-		if d.TagKind == model.String {
+		switch d.TagKind {
+		case model.String:
 			tag = strconv.Quote(tag)
-		} else if d.TagKind == model.Int64 {
+		case model.Int64:
 			tag = "int64(" + tag + ")"
+		default: // true or false
 		}
 		if c.Boxed {
 			boxed = ", Boxed: true"

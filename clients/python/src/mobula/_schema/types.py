@@ -158,7 +158,7 @@ class Types:
         return {"kind": "KIND_OPTIONAL", "element": element} if len(some) < len(args) else element
 
     def _discriminated(self, cases: list[Any], name: str) -> Json:
-        """Returns the union of structures that each have their own Literal in one field. It has the name that the module gives it, or that of its place."""
+        """Returns the union of structures that each have their own Literal in one field. It is named by the module, or after its place."""
         key = frozenset(cases)
         if key not in self._unions:
             tags = [tags_of(hints_of(cls)) for cls in cases]
