@@ -167,7 +167,8 @@ class Types:
                 raise Refusal(_UNTAGGED, 'give each a field such as kind: Literal["circle"] with a value of its own')
             given = [n for n, v in vars(self.module).items() if _is_union_of(v, cases)]
             ident = self._unions[key] = self._fresh(given[0] if given else name)
-            self.definitions[ident] = definition = {"id": ident, "name": ident, "form": "FORM_UNION"}
+            definition: Json = {"id": ident, "name": ident, "form": "FORM_UNION"}
+            self.definitions[ident] = definition
             try:
                 fields = [{"name": str(of[field]), "type": self.convert(cls, name)} for cls, of in zip(cases, tags, strict=True)]
             except Refusal:
