@@ -1,4 +1,5 @@
 import { MobulaError } from "../errors.js";
+import { isSet } from "./realms.js";
 
 /** The place of an item in a value: the name of the value, and then keys and indexes. */
 export type Path = (string | number)[];
@@ -58,7 +59,7 @@ export function refusalOfPrimitive(path: Path, value: unknown): MobulaError {
 export function refusalOfInstance(path: Path, value: object): MobulaError {
   const name = value.constructor?.name;
   if (value instanceof Promise) return refusal(path, "a Promise", "await it, or send a Ref");
-  if (value instanceof Set) return refusal(path, `a ${name}`, "other languages have no sets, so send an array");
+  if (isSet(value)) return refusal(path, `a ${name}`, "other languages have no sets, so send an array");
   if (value instanceof WeakMap || value instanceof WeakSet) return refusal(path, `a ${name}`, "its contents cannot be listed, so use a Map or a Set");
   if (Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value))
     return refusal(path, "an iterator", "send its items in an array");
