@@ -193,7 +193,7 @@ func TestWorkOfTheDriverStopsOnAllNodesWithoutTheControlPlane(t *testing.T) {
 	var releases []func()
 	for _, w := range []*world{r.origin, r.middle, r.third} {
 		releases = append(releases, w.control.hold())
-		defer releases[len(releases)-1]()
+		t.Cleanup(releases[len(releases)-1])
 	}
 	r.driver.goodbye()
 	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
