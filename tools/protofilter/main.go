@@ -67,7 +67,7 @@ func run(args []string) error {
 // decodedInPlace are the messages on the path of every task, which Mobula decodes without copying their strings and bytes.
 var decodedInPlace = []string{"Block", "Execute", "RefArg", "Release", "ResolvedArg", "Result", "Submit", "Value"}
 
-var unsafeMethod = regexp.MustCompile(`(?ms)^func \(m \*(\w+)\) UnmarshalVTUnsafe\(dAtA \[\]byte\) error \{$.*?^\}$`)
+var unsafeMethod = regexp.MustCompile(`(?ms)^func \(m \*(\w+)\) UnmarshalVTUnsafe\(dAtA \[\]byte\) error \{\n.*?\n\}$`)
 
 // shortenUnsafe makes the UnmarshalVTUnsafe of all other messages call UnmarshalVT. Those methods are public, so they must stay, and the
 // linker keeps them in every user's program.

@@ -42,7 +42,10 @@ func Map[In, Out any](ctx context.Context, inputs iter.Seq[In], limit int, call 
 				return
 			}
 		}
-		for len(r.refs) > 0 && r.advance(ctx) {
+		for len(r.refs) > 0 {
+			if !r.advance(ctx) {
+				return
+			}
 		}
 	}
 }

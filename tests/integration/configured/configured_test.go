@@ -281,7 +281,8 @@ func TestMapReportsThatItsContextIsDone(t *testing.T) {
 	t.Parallel()
 	base := harness.Open(t)
 	endless := func(yield func(int) bool) {
-		for n := 0; yield(n); n = -1 {
+		for n := 0; yield(n); {
+			n = -1
 		}
 	}
 	for _, limit := range []int{1, 3} {

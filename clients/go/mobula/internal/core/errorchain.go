@@ -206,19 +206,19 @@ func remake(chain []*mobulav1.ErrorLink) (rest []*mobulav1.ErrorLink, err error)
 func encoded(l *mobulav1.ErrorLink, causes []error) error {
 	e := &encodedError{link: l, causes: causes}
 	if l.GetTimeout() {
-		return encodedTimeout{e}
+		return encodedTimeoutError{e}
 	}
 	return e
 }
 
-// encodedTimeout is an encodedError that was a timeout. It is a net.Error, and errors such as net.OpError ask their cause whether it is one.
-type encodedTimeout struct{ *encodedError }
+// encodedTimeoutError is an encodedError that was a timeout. It is a net.Error, and errors such as net.OpError ask their cause whether it is one.
+type encodedTimeoutError struct{ *encodedError }
 
 // Timeout implements net.Error.
-func (encodedTimeout) Timeout() bool { return true }
+func (encodedTimeoutError) Timeout() bool { return true }
 
 // Temporary implements net.Error.
-func (encodedTimeout) Temporary() bool { return true }
+func (encodedTimeoutError) Temporary() bool { return true }
 
 // encodedError is an error from another process whose type this program may know. errors.Is and errors.As decode it through its methods.
 type encodedError struct {

@@ -130,7 +130,9 @@ func failure(name string, err error) error {
 		Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_START, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		Message: core.Clip(fmt.Sprintf("the worker's set-up function %s failed: %v", name, err)),
 	}
-	<-protect(func() error { core.AddCauses(v, err); return nil }) // It calls the methods of the user's error.
+	if <-protect(func() error { core.AddCauses(v, err); return nil }) != nil { // A method of the user's error has panicked.
+		v.Chain = nil
+	}
 	return &core.Error{Value: v}
 }
 
