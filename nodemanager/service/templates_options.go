@@ -36,6 +36,8 @@ func (tp *templateTable) validate(t *template, j *job) string {
 		return "time_limit or retry_delay is negative, or longer than 365 days"
 	case o.GetRetryDelayMaxNs() != 0 && (o.GetRetryDelayMaxNs() < firstRetryDelay(o) || o.GetRetryDelayMaxNs() > durationMax):
 		return "retry_delay_max must be from retry_delay, which is one second by default, to 365 days"
+	case o.GetRetryDelayMaxNs() != 0 && firstRetryDelay(o) == 0:
+		return "retry_delay_max needs a retry_delay above zero, because each pause doubles the one before"
 	case o.GetIsolation() == mobulav1.Isolation_ISOLATION_SHARED && o.GetTimeLimitNs() > 0:
 		return "a task with a time_limit needs its own process, so its isolation cannot be shared"
 	case o.GetGetIfExists() && o.GetName() == "":

@@ -117,6 +117,12 @@ func TestRetriesBackOff(t *testing.T) {
 	}
 }
 
+func TestABackoffThatCannotGrowIsRefused(t *testing.T) {
+	t.Parallel()
+	d := open(t).driver()
+	d.failure(d.submit(d.template(aFunction, retryDelay(0), retryDelayMax(time.Second))), mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
+}
+
 func TestPausedCallsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	w := open(t)

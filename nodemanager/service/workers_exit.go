@@ -31,8 +31,6 @@ func (wt *workerTable) shutdownGrace(w *worker) time.Duration {
 	switch {
 	case leaseIsOver(wt.shared): // Other nodes may already run the worker's actors.
 		return 0
-	case w.cleansUp && w.language == mobulav1.Language_LANGUAGE_TYPESCRIPT && w.Tasks() > 0 && len(w.Actors()) == 0:
-		return spanFlushGrace // A task that computes keeps Node.js from reading Exit.
 	case w.cleansUp, os.Getenv("GOCOVERDIR") != "":
 		return cleanUpGrace
 	case wt.tracer.Enabled():

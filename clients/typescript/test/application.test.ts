@@ -84,13 +84,13 @@ test("a stray error does not fail the next task, and its worker is replaced", as
   }
 });
 
-test("a stray rejection fails the running call that has caused it, and an actor lives on", async () => {
+test("a stray rejection fails the running call that has caused it, and ends an actor only if its method does not return", async () => {
   const journal = app.Journal.remote(join(directory, "strays"));
   const pid = await journal.leaveStray.call("rejection");
   assert.equal(await journal.meetStray.call(), pid);
-  for (const cause of await Promise.all([causeOf(app.ownStray.call()), causeOf(journal.ownStray.call())])) assert.ok(cause instanceof app.TooLong);
   assert.equal(await journal.add.call("alive"), "alive");
-  mobula.kill(journal);
+  const [cause] = await Promise.all([causeOf(app.ownStray.call()), assert.rejects(journal.ownStray.call(), { code: "ACTOR_DIED" })]);
+  assert.ok(cause instanceof app.TooLong);
 });
 
 test("map gives each input with its value or error, and then the error of the iterator", async () => {

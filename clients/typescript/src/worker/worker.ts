@@ -91,7 +91,11 @@ export class Call {
     if (this.ended || this.signal.aborted) return false;
     this.stray = { error };
     this.cancel("the task has left a rejection unhandled, or an exception uncaught");
-    setTimeout(() => this.#abandon?.(error), FAILED_CALL_MS);
+    setTimeout(() => {
+      // An abandoned method could still change its actor while the next call runs.
+      if (!this.ended && this.template.kind !== TemplateKind.FUNCTION) crash(error);
+      this.#abandon?.(error);
+    }, FAILED_CALL_MS);
     return true;
   }
 

@@ -39,7 +39,7 @@ func (w *Worker) Shutdown() {
 	w.mu.Unlock()
 	w.closeActors(ctx)
 	if w.setup != nil {
-		w.awaitReturns(w.interrupt("the worker is exiting", func(c *call) bool { return len(c.frame.GetActorId()) == 0 }))
+		w.awaitReturns(w.interrupt("the worker is exiting", func(*call) bool { return true }))
 		w.setup.TearDown(ctx)
 	}
 }
