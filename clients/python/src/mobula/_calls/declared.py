@@ -275,7 +275,7 @@ class _Union:
         matching = [read for read in self.alternatives if _takes(read, value)]
         if len(matching) > 1 and _is_array(value):
             matching.sort(key=lambda read: not isinstance(read, _Numbers))
-        elif len(structures := [read for read in matching if isinstance(read, _Structure)]) > 1:
+        elif isinstance(value, dict) and len(structures := [read for read in matching if isinstance(read, _Structure)]) > 1:
             return _read_case(structures, value, may_be_map=len(structures) < len(matching))
         elif len(matching) > 1 and type(value) is dict:  # a structure or a map
             matching = [read for read in matching if not isinstance(read, _Structure) or read.holds(value)]
