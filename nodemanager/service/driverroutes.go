@@ -38,30 +38,32 @@ func (dr *driverRoutes) onLinkClosed(j *job, cause *mobulav1.ErrorValue) {
 		dr.jobs.leave(j)
 	default:
 		dr.stopWorkOf(j, j.driverLink, cause)
-		if dr.follower.follow(j); dr.needsRoute(j) {
-			dr.loop.goBackground(func() { dr.reconnect(j) })
+		dr.follower.follow(j)
+		if l := dr.dial(j); l != nil { // The reborrower expects that link to exist after this event.
+			dr.loop.goBackground(func() { dr.reconnect(j, l) })
 		}
 	}
 }
 
-// reconnect connects to the driver's node until the job needs no route. That is so at the latest when the node is declared dead. It runs without the lock.
-func (dr *driverRoutes) reconnect(j *job) {
-	for retry := backoff.New(recordRetry, driverDialPauseMax); ; {
-		var l *link
-		dr.loop.locked(func() {
-			if dr.needsRoute(j) {
-				l = dr.peers.connect(j, j.driverNode.node, j.driverNode.address, 0)
-			}
-		})
-		if l == nil {
-			return
-		}
+// reconnect waits for a link to the driver's node, and dials again until the job needs no route. That is so at the latest when the node is
+// declared dead. It runs without the lock.
+func (dr *driverRoutes) reconnect(j *job, l *link) {
+	for retry := backoff.New(recordRetry, driverDialPauseMax); l != nil; {
 		<-l.opened
 		needed := false
 		if dr.loop.locked(func() { needed = dr.needsRoute(j) }); !needed || !retry.Wait(dr.ctx) {
 			return
 		}
+		dr.loop.locked(func() { l = dr.dial(j) })
 	}
+}
+
+// dial starts to open a link to the driver's node. It returns nil if the job needs no route.
+func (dr *driverRoutes) dial(j *job) *link {
+	if !dr.needsRoute(j) {
+		return nil
+	}
+	return dr.peers.connect(j, j.driverNode.node, j.driverNode.address, 0)
 }
 
 // needsRoute reports whether this node must connect to a job's driver. If it has an open link to the driver's node, that becomes the driver link.
