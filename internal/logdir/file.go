@@ -7,10 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"strconv"
+	"strings"
 )
-
-// control begins a line that is for readers of this package.
-const control = "\x1e:"
 
 // File is a log that is being written. Its file is made by the first write, so that who writes nothing leaves none. It belongs to one goroutine.
 type File struct {
@@ -32,22 +30,6 @@ func (d *Dir) Create(name string) *File { return &File{dir: d, name: name} }
 // CreateTimed is Create for the output of a job. Its lines get times, so Search finds them.
 func (d *Dir) CreateTimed(name, job string) *File { return &File{dir: d, name: name, job: job} }
 
-// AppendLine appends a line of output and its newline. A line that looks like a mark is indented, so that it stays text.
-func AppendLine(lines, line []byte) []byte {
-	if bytes.HasPrefix(line, []byte(control)) {
-		lines = append(lines, ' ')
-	}
-	return append(append(lines, line...), '\n')
-}
-
-// TaskMark returns the line that says which task, "" for none, writes what follows, and what it is called.
-func TaskMark(task, name string) []byte {
-	if task == "" {
-		task = "-"
-	}
-	return fmt.Appendf(nil, "%stask %s %s\n", control, task, name)
-}
-
 // SetMark says who writes from the next write on: a line of TaskMark, which the caller has written or is about to write. It is kept.
 func (f *File) SetMark(mark []byte) { f.mark = mark }
 
@@ -68,11 +50,11 @@ func (f *File) Write(lines []byte) (int, error) {
 		return f.append(lines)
 	}
 	if f.timed = f.timed[:0]; !f.named {
-		f.timed = append(f.timed, control+"job "+f.job+"\n"...)
+		f.timed = appendMark(f.timed, "job "+f.job)
 	}
 	at := f.dir.reserve(len(lines))
 	defer f.dir.release(at)
-	f.timed = append(strconv.AppendInt(append(f.timed, control+"time "...), at, 10), '\n')
+	f.timed = appendMark(f.timed, "time "+strconv.FormatInt(at, 10))
 	marks := len(f.timed)
 	f.timed = append(f.timed, lines...)
 	n, err := f.append(f.timed)
@@ -106,7 +88,7 @@ func (f *File) open() error {
 	if s.size > 0 || next == 0 {
 		return nil
 	}
-	head := append(strconv.AppendInt([]byte(control+"from "), next, 10), '\n')
+	head := appendMark(nil, "from "+strconv.FormatInt(next, 10))
 	f.base = next - int64(len(head))
 	if _, err := f.append(append(head, f.mark...)); err != nil { // a file without its first line would be taken for the log's beginning
 		err = errors.Join(err, f.file.Close(), os.Remove(f.dir.file(f.name)))
@@ -167,8 +149,9 @@ func newSegment(file *os.File) (*segment, error) {
 		return nil, err
 	}
 	line, _, whole := bytes.Cut(b, []byte{'\n'})
-	if number, ok := bytes.CutPrefix(line, []byte(control+"from ")); ok && whole {
-		if from, err := strconv.ParseInt(string(number), 10, 64); err == nil && from > int64(len(line)) {
+	mark, _ := markOf(line)
+	if number, ok := strings.CutPrefix(mark, "from "); ok && whole {
+		if from, err := strconv.ParseInt(number, 10, 64); err == nil && from > int64(len(line)) {
 			s.head = int64(len(line)) + 1
 			s.base = from - s.head
 		}

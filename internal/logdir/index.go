@@ -27,7 +27,7 @@ type position struct {
 func (p *position) advance(data []byte, visit func(line []byte, time int64)) {
 	for line := range bytes.Lines(data) {
 		size, text := int64(len(line)), bytes.TrimSuffix(line, []byte{'\n'})
-		mark, isMark := bytes.CutPrefix(text, []byte(control))
+		mark, isMark := markOf(text)
 		if !isMark && p.time > 0 {
 			visit(text, p.time)
 		}
@@ -35,7 +35,7 @@ func (p *position) advance(data []byte, visit func(line []byte, time int64)) {
 			p.time += size
 		}
 		if isMark {
-			p.apply(string(mark))
+			p.apply(mark)
 		}
 	}
 }

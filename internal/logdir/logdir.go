@@ -4,12 +4,12 @@
 // lines are there. When all files together exceed the budget, the oldest of those that nobody writes any more are removed, and after them the old ones
 // of those that somebody does.
 //
-// A line that begins with the record separator and a colon is for readers of this package only:
+// A line of the form {"mobula_mark":"TEXT"} is for readers of this package only. Earlier versions wrote the byte 0x1E, a colon and the text. The texts are:
 //
-//	RS:from OFFSET       the first line of a file before which there was another: where its next byte is in the whole log
-//	RS:task TASK NAME    what follows was written by that task; TASK is "-" for nobody in particular
-//	RS:job JOB           the log belongs to that job; each file of a worker's log says so near its beginning
-//	RS:time NS           when the next line was written, in Unix nanoseconds; each further byte adds one nanosecond
+//	from OFFSET       the first line of a file before which there was another: where its next byte is in the whole log
+//	task TASK NAME    what follows was written by that task; TASK is "-" for nobody in particular
+//	job JOB           the log belongs to that job; each file of a worker's log says so near its beginning
+//	time NS           when the next line was written, in Unix nanoseconds; each further byte adds one nanosecond
 //
 // So a place in a log is one number, however often the file has changed, and the lines of one task can be told from those of others. A time is
 // unique within the directory, so it orders the lines of all logs, and is the cursor of a search. Readers skip marks that they do not know.

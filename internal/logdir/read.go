@@ -195,13 +195,13 @@ func (c *cursor) lines(chunk []byte, last bool, take func([]byte, int64) bool) (
 
 // controlled takes a line that is for this package, and reports whether it is one.
 func (c *cursor) controlled(line []byte) bool {
-	rest, ok := bytes.CutPrefix(line, []byte(control))
+	rest, ok := markOf(line)
 	if !ok {
 		return false
 	}
-	if rest, ok = bytes.CutPrefix(rest, []byte("task ")); ok {
-		task, _, _ := bytes.Cut(rest, []byte{' '})
-		c.inside = string(task) == c.task
+	if rest, ok = strings.CutPrefix(rest, "task "); ok {
+		task, _, _ := strings.Cut(rest, " ")
+		c.inside = task == c.task
 	}
 	return true
 }

@@ -1,7 +1,9 @@
 package logdir
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -168,5 +170,33 @@ func TestStoredLogsAreSearchedAndOutputCannotForgeAMark(t *testing.T) {
 	want := []Line{{1000, "timed", "j", "", "", "first"}, {1018, "timed", "j", "aa", "f", "second"}, {2000, "timed", "j", "aa", "f", "third"}}
 	if err != nil || !slices.Equal(found.Lines, want) {
 		t.Errorf("found %+v, %v, want %+v", found, err, want)
+	}
+}
+
+func TestTheFilesOfALogOfJSONLinesHaveOnlyJSONLines(t *testing.T) {
+	t.Parallel()
+	d := openDir(t, Limits{FileBytes: 400})
+	f := d.CreateTimed("log", "j")
+	defer f.Close() //nolint:errcheck // The test has read what it wrote.
+	const source, forged = `a "b" <c> \ é`, MarkPrefix + `"job k"}`
+	for range 3 {
+		if _, err := f.Write(AppendLine(TaskMark("aa", source), []byte(forged))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"log", "log" + oldSuffix} {
+		text, err := os.ReadFile(d.file(name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range bytes.Lines(text) {
+			if !json.Valid(line) {
+				t.Errorf("%s has the line %q", name, line)
+			}
+		}
+	}
+	found, err := d.Search(t.Context(), Search{Log: anyLog, Job: "j", Task: "aa", Lines: 10, Bytes: 1000})
+	if err != nil || len(found.Lines) != 3 || found.Lines[2].Source != source || found.Lines[2].Text != " "+forged {
+		t.Errorf("found %+v, %v", found, err)
 	}
 }

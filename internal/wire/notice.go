@@ -9,6 +9,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
+// SourceMark starts a line in which a Python or TypeScript worker announces the source of the following output. Such lines are not shown to users.
+const SourceMark = "\x1e\x1emobula-source "
+
 // NoticeText is a notice as people read it: each line with where it comes from. A JSON object gets no such prefix, so that programs can read it.
 func NoticeText(n *mobulav1.Notice) string {
 	prefix := "mobula: "
@@ -17,6 +20,9 @@ func NoticeText(n *mobulav1.Notice) string {
 	}
 	var b strings.Builder
 	for _, line := range n.GetLines() {
+		if strings.HasPrefix(line, SourceMark) {
+			continue
+		}
 		if !strings.HasPrefix(line, `{"`) || !json.Valid([]byte(line)) {
 			b.WriteString(prefix)
 		}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mobula-dev/mobula/internal/logdir"
+	"github.com/mobula-dev/mobula/internal/wire"
 )
 
 const (
@@ -50,6 +51,7 @@ type capture struct {
 
 	mutedUntil                 time.Time
 	droppedLines, droppedBytes int64 // since the last notice
+	isJSON                     bool  // the latest line that was forwarded began like a JSON object
 	batch                      []byte
 	fileFailed                 bool
 }
@@ -222,7 +224,7 @@ func (c *capture) endLine(now time.Time) {
 
 // sourceMark starts a line in which a worker announces the source of the following output. The line holds the source's name, a separator
 // and the task's id. Such lines are not shown to users.
-var sourceMark = []byte("\x1e\x1emobula-source ")
+var sourceMark = []byte(wire.SourceMark)
 
 // source identifies the code that writes to a stream.
 type source struct {
@@ -301,12 +303,16 @@ func (c *capture) notice(now time.Time) bool {
 }
 
 func (c *capture) putNotice() {
-	c.put(fmt.Appendf(nil, "[mobula: %d lines, %d bytes dropped here: more than %d bytes/s]",
-		c.droppedLines, c.droppedBytes, c.limits.BytesPerSecond))
+	format := "[mobula: %d lines, %d bytes dropped here: more than %d bytes/s]"
+	if c.isJSON {
+		format = `{"level":"WARN","msg":"mobula: %d lines, %d bytes dropped here: more than %d bytes/s"}`
+	}
+	c.put(fmt.Appendf(nil, format, c.droppedLines, c.droppedBytes, c.limits.BytesPerSecond))
 	c.droppedLines, c.droppedBytes = 0, 0
 }
 
 func (c *capture) put(line []byte) {
+	c.isJSON = bytes.HasPrefix(line, []byte(`{"`))
 	if c.sinkSource != c.source.name {
 		c.sinkSource = c.source.name
 		c.emit(append(slices.Clone(sourceMark), c.sinkSource...))

@@ -2,6 +2,7 @@ package workerpool
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -401,4 +402,16 @@ func FuzzZygoteMessage(f *testing.F) {
 			t.Errorf("signals to process %d would reach others", m.PID)
 		}
 	})
+}
+
+func TestTheNoticeOfDroppedJSONLinesIsJSON(t *testing.T) {
+	t.Parallel()
+	var last string
+	c := newCapture(func(line []byte) { last = string(line) })
+	c.bucket = newBucket(1000, 1000, epoch)
+	c.feed(bytes.Repeat([]byte(`{"msg":"hello"}`+"\n"), 1000), epoch)
+	c.finish(epoch)
+	if !json.Valid([]byte(last)) || !strings.Contains(last, "dropped here") {
+		t.Errorf("the last line is %q", last)
+	}
 }

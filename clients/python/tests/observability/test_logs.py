@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from mobula._program.logs import Deduplicator
+from mobula._gen.session_pb2 import Notice
+from mobula._program.logs import Deduplicator, Printer
 
 
 @pytest.mark.parametrize(
@@ -30,6 +31,15 @@ def test_all_progress_of_many_processes_is_shown(bar: str) -> None:
 def test_what_another_process_has_printed_is_held_back(line: str) -> None:
     lines = Deduplicator()
     assert [lines.add(pid, "", line) for pid in (1, 2)] == [True, False]
+
+
+def test_json_lines_are_shown_unchanged_and_none_is_held_back(capsys: pytest.CaptureFixture[str]) -> None:
+    printer = Printer(deduplicate=True)
+    for pid in (1, 2):
+        printer.notice(Notice(kind=Notice.KIND_STDOUT, pid=pid, source="f", lines=[f'{{"rows": {pid}}}']))
+    printer.notice(Notice(kind=Notice.KIND_STDERR, pid=3, source="f", lines=['{"rows": 3}', '{"rows" is no JSON']))
+    printer.close(60)
+    assert capsys.readouterr() == ('{"rows": 1}\n{"rows": 2}\n', '{"rows": 3}\n(f pid=3) {"rows" is no JSON\n')
 
 
 PROGRAM = """
@@ -62,7 +72,7 @@ def test_loggers_of_driver_and_workers_write_as_the_program_says(encoding: str, 
         assert 'INFO <string>:10 -- sold a "book" name=shop price=5 job_id=' in sold
         assert "task_func_name=__main__.Shop.sell actor_name=corner timestamp_ns=" in sold
     else:
-        record = json.loads(sold[sold.index("{") :])
+        record = json.loads(sold)
         assert (record["message"], record["levelname"], record["name"], record["price"]) == ('sold a "book"', "INFO", "shop", 5)
         assert record["actor_name"] == "corner" and record["job_id"] == json.loads(opened)["job_id"]
 

@@ -48,7 +48,8 @@ func TestAnEntrypointGetsAnAddressOfTheOwnersPortThatItsMachineReaches(t *testin
 
 func TestALogIsTheSameTextHoweverTheOutputIsCut(t *testing.T) {
 	t.Parallel()
-	const output, want = "\x1e:a é€😀\n\x1e:b\x1e c\xffd\n\xf0", " \x1e:a é€😀\n \x1e:b\x1e c\ufffdd\n\ufffd"
+	const mark = `{"mobula_mark":"x"}`
+	const output, want = "\x1e:a é€😀\n" + mark + mark + "\n{}\n\x1e:b\x1e c\xffd\n\xf0", " \x1e:a é€😀\n " + mark + mark + "\n{}\n \x1e:b\x1e c\ufffdd\n\ufffd"
 	rapid.Check(t, func(t *rapid.T) {
 		var log strings.Builder
 		var f textFilter

@@ -1,12 +1,15 @@
 package supervisor
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/mobula-dev/mobula/internal/logdir"
 )
 
-// recordSeparator begins the lines that package logdir writes for its readers.
+// recordSeparator begins the lines that earlier versions of package logdir wrote for its readers.
 const recordSeparator = "\x1e"
 
 // WholeCharacters returns the length of b without the incomplete character that it may end with.
@@ -28,7 +31,7 @@ func ToText(b []byte) string { return strings.ToValidUTF8(string(b), string(utf8
 // textFilter turns the output of an entrypoint into the text of its log. It runs in the supervisor, so that an offset means the same in
 // the copies of all owners.
 type textFilter struct {
-	incomplete []byte // the start of a character whose end has not arrived
+	incomplete []byte // the start of a character or of a mark, whose end has not arrived
 	inLine     bool   // the last line has no end yet
 }
 
@@ -36,10 +39,16 @@ type textFilter struct {
 func (f *textFilter) convert(output []byte) string {
 	output = slices.Concat(f.incomplete, output)
 	n := WholeCharacters(output)
+	last := bytes.LastIndexByte(output, '\n') + 1
+	if (last > 0 || !f.inLine) && strings.HasPrefix(logdir.MarkPrefix, string(output[last:])) { //nolint:gocritic // The line may become a mark.
+		n = last
+	}
 	f.incomplete = slices.Clone(output[n:])
-	text := strings.ReplaceAll(ToText(output[:n]), "\n"+recordSeparator, "\n "+recordSeparator)
-	if strings.HasPrefix(text, recordSeparator) && !f.inLine {
-		text = " " + text
+	text := ToText(output[:n])
+	for _, prefix := range []string{logdir.MarkPrefix, recordSeparator} {
+		if text = strings.ReplaceAll(text, "\n"+prefix, "\n "+prefix); strings.HasPrefix(text, prefix) && !f.inLine {
+			text = " " + text
+		}
 	}
 	if text != "" {
 		f.inLine = !strings.HasSuffix(text, "\n")

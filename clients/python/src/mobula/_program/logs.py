@@ -3,6 +3,7 @@
 A worker's standard output goes to the driver's standard output, and its standard error goes to the driver's standard error. If a line differs only in
 its numbers from an earlier line of another process, it is held back and counted for five seconds. It is then shown once with the count.
 ``MOBULA_DEDUP_LOGS=0`` (or ``RAY_DEDUP_LOGS=0``) turns this off. Progress bars are always shown, because each update is new information.
+A line that is a JSON object is always shown, and gets no prefix, so that programs can read it.
 """
 
 from __future__ import annotations
@@ -196,6 +197,9 @@ class Printer:
                 if line.startswith(_MARK):
                     self._sources[n.pid, err] = line[len(_MARK) :]
                     continue
+                if _is_json_object(line):
+                    out.append((sys.stderr if err else sys.stdout, line + "\n"))
+                    continue
                 source = self._sources.get((n.pid, err)) or n.source
                 prefix = f"({source} pid={n.pid})" if source else f"(pid={n.pid})"
                 if "\r" in line:  # show only the last state of an overwritten line, as a terminal does
@@ -207,6 +211,18 @@ class Printer:
             for prefix, line, count in dedup.due(closed):
                 out.append(_line_to(err, prefix, line, count))
         _write(out)
+
+
+def _is_json_object(line: str) -> bool:
+    if not line.startswith('{"'):
+        return False
+    import json
+
+    try:
+        json.loads(line)
+    except (ValueError, RecursionError):
+        return False
+    return True
 
 
 def _text_of_unhandled(value: bytes) -> str:
