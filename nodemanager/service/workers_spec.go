@@ -91,6 +91,7 @@ func (wt *workerTable) workerEnv(j *job, isolated bool, env string) map[string]s
 	r := j.runtimeOf(env)
 	r.setVariables(vars)
 	splitRuntimeEnv(vars)
+	withholdSetup(vars, workerLanguage(j, env))
 	if _, set := vars["GOMAXPROCS"]; !set && workerLanguage(j, env) == mobulav1.Language_LANGUAGE_GO {
 		vars["GOMAXPROCS"] = strconv.Itoa(wt.cpus)
 		if isolated {
@@ -101,6 +102,16 @@ func (wt *workerTable) workerEnv(j *job, isolated bool, env string) map[string]s
 		vars[envThreads], vars[envOwnThreads] = "1", "1"
 	}
 	return vars
+}
+
+// withholdSetup removes the configurations of other languages' set-up functions. A worker hides only those of its own language from its subprocesses.
+func withholdSetup(vars map[string]string, language mobulav1.Language) {
+	for name := range vars {
+		if strings.HasPrefix(name, "MOBULA_GO_SETUP_") && language != mobulav1.Language_LANGUAGE_GO ||
+			name == "MOBULA_TYPESCRIPT_SETUP" && language != mobulav1.Language_LANGUAGE_TYPESCRIPT {
+			delete(vars, name)
+		}
+	}
 }
 
 // splitRuntimeEnv continues a runtime environment that is too long for one variable in further variables, which a Python worker joins again.

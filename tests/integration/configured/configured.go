@@ -10,11 +10,14 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/integration/configured/early"
+	"github.com/mobula-dev/mobula/tests/integration/configured/greeting"
 )
 
 // Config configures the workers.
@@ -99,12 +102,17 @@ func Setup(ctx context.Context, c Config) (context.Context, func() error, error)
 	return ctx, func() error { return c.Events.add("torn down") }, nil
 }
 
-// Secret returns the secret of the configuration, and the worker's environment.
+// Secret returns the secret of the configuration, and the worker's environment during its initialization and now.
 //
 //mobula:remote
 func Secret(ctx context.Context) (secret string, environment []string) {
-	return configOf(ctx).Secret, os.Environ()
+	return configOf(ctx).Secret, append(os.Environ(), early.Environment...)
 }
+
+// Greet returns what the set-up function of another package has stored.
+//
+//mobula:remote
+func Greet(ctx context.Context) string { return greeting.Of(ctx) }
 
 // Refused is never run.
 //
@@ -146,6 +154,14 @@ func Halve(ctx context.Context, n int) (int, error) {
 	}
 }
 
+// Reader is an actor without a method Close.
+//
+//mobula:actor
+type Reader struct{}
+
+// Write is like the method of Journal.
+func (*Reader) Write(ctx context.Context) error { return NewJournal(ctx).Write(ctx) }
+
 // Journal is an actor that must be closed.
 //
 //mobula:actor
@@ -156,6 +172,14 @@ func NewJournal(ctx context.Context) *Journal { return &Journal{configOf(ctx).Ev
 
 // Threads returns GOMAXPROCS.
 func (*Journal) Threads() int { return runtime.GOMAXPROCS(0) }
+
+// Write runs until it is cancelled, and returns a moment later.
+func (j *Journal) Write(ctx context.Context) error {
+	err := j.events.add("writes")
+	<-ctx.Done()
+	<-time.After(50 * time.Millisecond) // A clean-up that does not wait would come first.
+	return errors.Join(err, j.events.add("written"))
+}
 
 // Exit stops the actor.
 func (*Journal) Exit(ctx context.Context) { mobula.ExitActor(ctx) }

@@ -18,6 +18,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/cluster"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
+	"github.com/mobula-dev/mobula/tests/integration/configured/greeting"
 )
 
 func TestMain(m *testing.M) {
@@ -86,6 +87,39 @@ func TestAWorkerIsSetUpOnceAndTornDown(t *testing.T) {
 	e.expect(t, "set up")
 	stop()
 	e.expect(t, "set up", "torn down")
+}
+
+func TestAPackageWithOnlyASetupFunctionIsRegistered(t *testing.T) {
+	t.Parallel()
+	ctx := harness.Open(t, greeting.WithGreeting("hello"))
+	if got := harness.Get(t, GreetRemote(ctx)); got != "hello" {
+		t.Errorf("the greeting is %q", got)
+	}
+}
+
+func TestCloseAndTheTeardownWaitForRunningMethods(t *testing.T) {
+	t.Parallel()
+	for actor, want := range map[string][]string{
+		"Journal": {"set up", "writes", "written", "closed", "torn down"},
+		"Reader":  {"set up", "writes", "written", "torn down"},
+	} {
+		t.Run(actor, func(t *testing.T) {
+			t.Parallel()
+			e := newEvents(t)
+			ctx, stop := harness.OpenUntil(t, WithSetup(Config{Events: e}), mobula.WithOutput(nil))
+			defer stop()
+			var call any
+			if actor == "Journal" {
+				call = NewJournalRemote(ctx).WriteRemote(ctx)
+			} else {
+				call = NewReaderRemote(ctx).WriteRemote(ctx)
+			}
+			e.await(t, "writes")
+			stop()
+			e.expect(t, want...)
+			runtime.KeepAlive(call)
+		})
+	}
 }
 
 func TestAFailedSetupFailsCallsUntilItSucceeds(t *testing.T) {

@@ -16,6 +16,14 @@ import (
 // update it with "go get github.com/mobula-dev/mobula@latest".
 const _ = stub.V3
 
+// GreetRemote submits Greet as a task and returns at once.
+//
+// Greet returns what the set-up function of another package has stored.
+func GreetRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[string] {
+	call := stub.NewCall(ctx, mobulaFuncs.Greet, 0, opts)
+	return stub.Submit1[string](call)
+}
+
 // HalveRemote submits Halve as a task and returns at once.
 //
 // Halve fails for an odd number. For a negative one, it runs until it is cancelled.
@@ -60,7 +68,7 @@ func RefusedRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct
 
 // SecretRemote submits Secret as a task and returns at once.
 //
-// Secret returns the secret of the configuration, and the worker's environment.
+// Secret returns the secret of the configuration, and the worker's environment during its initialization and now.
 func SecretRemote(ctx context.Context, opts ...mobula.Option) (secret mobula.Ref[string], environment mobula.Ref[[]string]) {
 	call := stub.NewCall(ctx, mobulaFuncs.Secret, 0, opts)
 	refs := stub.SubmitN(call)
@@ -118,6 +126,39 @@ func (h JournalHandle) ThreadsRemote(ctx context.Context, opts ...mobula.Option)
 	return stub.Submit1[int](call)
 }
 
+// WriteRemote calls Write on the actor and returns at once.
+//
+// Write runs until it is cancelled, and returns a moment later.
+func (h JournalHandle) WriteRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Journal_Write, 0, opts)
+	return stub.Submit0(call)
+}
+
+// ReaderHandle refers to an actor of type Reader, which lives in a process of the cluster.
+//
+// Reader is an actor without a method Close.
+type ReaderHandle struct{ mobula.Handle }
+
+// NewReaderRemote creates an actor that starts as the zero Reader, and returns its handle at once.
+func NewReaderRemote(ctx context.Context, opts ...mobula.Option) ReaderHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewReader, 0, opts)
+	return ReaderHandle{Handle: stub.SubmitActor(call)}
+}
+
+// GetReader returns the handle of the live Reader actor with the given name.
+func GetReader(ctx context.Context, name string, opts ...mobula.Option) (ReaderHandle, error) {
+	handle, err := stub.GetActor(ctx, mobulaFuncs.Reader, name, opts)
+	return ReaderHandle{Handle: handle}, err
+}
+
+// WriteRemote calls Write on the actor and returns at once.
+//
+// Write is like the method of Journal.
+func (h ReaderHandle) WriteRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Reader_Write, 0, opts)
+	return stub.Submit0(call)
+}
+
 // WithSetup passes config to Setup, which runs once in each worker. Without this option, Setup gets the zero
 // value.
 func WithSetup(config Config) mobula.InitOption {
@@ -132,6 +173,8 @@ func init() {
 // mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Journal         *stub.Class
+	Reader          *stub.Class
+	Greet           *stub.Func
 	Halve           *stub.Func
 	Log             *stub.Func
 	Refused         *stub.Func
@@ -141,6 +184,9 @@ var mobulaFuncs struct {
 	NewJournal      *stub.Func
 	Journal_Exit    *stub.Func
 	Journal_Threads *stub.Func
+	Journal_Write   *stub.Func
+	NewReader       *stub.Func
+	Reader_Write    *stub.Func
 }
 
 // init registers the package's functions. They are not registered where mobulaFuncs is declared, because a
@@ -148,6 +194,23 @@ var mobulaFuncs struct {
 func init() {
 	mobulaFuncs.Journal = stub.Actor(stub.ActorInfo{
 		Name: "github.com/mobula-dev/mobula/tests/integration/configured.Journal",
+	})
+	mobulaFuncs.Reader = stub.Actor(stub.ActorInfo{
+		Name: "github.com/mobula-dev/mobula/tests/integration/configured.Reader",
+	})
+	mobulaFuncs.Greet = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/configured.Greet",
+		Fingerprint: 0x7d46fbc9afc0890b,
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func() string]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := Greet(ctx)
+			stub.Set(out, result)
+			return out.Err()
+		},
 	})
 	mobulaFuncs.Halve = stub.Function(stub.FuncInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/integration/configured.Halve",
@@ -270,10 +333,48 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.Journal_Write = stub.Method(mobulaFuncs.Journal, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/configured.Journal.Write",
+		Fingerprint: 0xf92e25e4be0cf637,
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			if err := actor.(*Journal).Write(ctx); err != nil {
+				return out.Fail(err)
+			}
+			return out.Err()
+		},
+	})
+	mobulaFuncs.NewReader = stub.Constructor(mobulaFuncs.Reader, stub.ConstructorInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/configured.NewReader",
+		Fingerprint: 0x50fb9ae9ac60aed1,
+		Handler: func(ctx context.Context, in *stub.Args) (any, error) {
+			if err := in.Err(); err != nil {
+				return nil, err
+			}
+			return new(Reader), nil
+		},
+	})
+	mobulaFuncs.Reader_Write = stub.Method(mobulaFuncs.Reader, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/configured.Reader.Write",
+		Fingerprint: 0xc08ab91b6ff53c23,
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			if err := actor.(*Reader).Write(ctx); err != nil {
+				return out.Fail(err)
+			}
+			return out.Err()
+		},
+	})
 }
 
 // The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
+	type GreetHasChanged_RunGoGenerate func(context.Context) string
+	var _ GreetHasChanged_RunGoGenerate = Greet
 	type HalveHasChanged_RunGoGenerate func(context.Context, int) (int, error)
 	var _ HalveHasChanged_RunGoGenerate = Halve
 	type LogHasChanged_RunGoGenerate func(context.Context, string)
@@ -292,6 +393,11 @@ func _() {
 	var _ JournalExitHasChanged_RunGoGenerate = (*Journal).Exit
 	type JournalThreadsHasChanged_RunGoGenerate func(*Journal) int
 	var _ JournalThreadsHasChanged_RunGoGenerate = (*Journal).Threads
+	type JournalWriteHasChanged_RunGoGenerate func(*Journal, context.Context) error
+	var _ JournalWriteHasChanged_RunGoGenerate = (*Journal).Write
+	_ = new(Reader)
+	type ReaderWriteHasChanged_RunGoGenerate func(*Reader, context.Context) error
+	var _ ReaderWriteHasChanged_RunGoGenerate = (*Reader).Write
 }
 
 // init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
@@ -299,15 +405,20 @@ func _() {
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/integration/configured", `
 {"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/configured","name":"configured","doc":"Package configured is a program whose workers have a set-up function. Such a function applies to a whole executable, so its tests are apart\nfrom the other integration tests.","functions":[
+{"name":"Greet","id":"github.com/mobula-dev/mobula/tests/integration/configured.Greet","doc":"Greet returns what the set-up function of another package has stored.","results":[{"type":{"kind":"KIND_STRING"}}]},
 {"name":"Halve","id":"github.com/mobula-dev/mobula/tests/integration/configured.Halve","doc":"Halve fails for an odd number. For a negative one, it runs until it is cancelled.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"cpu":"0.1"}},
 {"name":"Log","id":"github.com/mobula-dev/mobula/tests/integration/configured.Log","doc":"Log logs a text inside a span.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}]},
 {"name":"Refused","id":"github.com/mobula-dev/mobula/tests/integration/configured.Refused","doc":"Refused is never run."},
-{"name":"Secret","id":"github.com/mobula-dev/mobula/tests/integration/configured.Secret","doc":"Secret returns the secret of the configuration, and the worker's environment.","results":[{"name":"secret","type":{"kind":"KIND_STRING"}},{"name":"environment","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]},
+{"name":"Secret","id":"github.com/mobula-dev/mobula/tests/integration/configured.Secret","doc":"Secret returns the secret of the configuration, and the worker's environment during its initialization and now.","results":[{"name":"secret","type":{"kind":"KIND_STRING"}},{"name":"environment","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]},
 {"name":"Skipped","id":"github.com/mobula-dev/mobula/tests/integration/configured.Skipped","doc":"Skipped is never run."},
 {"name":"Threads","id":"github.com/mobula-dev/mobula/tests/integration/configured.Threads","doc":"Threads returns GOMAXPROCS.","results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"isolation":"process"}}],"actors":[
 {"name":"Journal","id":"github.com/mobula-dev/mobula/tests/integration/configured.Journal","doc":"Journal is an actor that must be closed.","constructors":[
 {"name":"NewJournal","id":"github.com/mobula-dev/mobula/tests/integration/configured.NewJournal","doc":"NewJournal creates a Journal."}],"methods":[
 {"name":"Exit","id":"github.com/mobula-dev/mobula/tests/integration/configured.Journal.Exit","doc":"Exit stops the actor."},
-{"name":"Threads","id":"github.com/mobula-dev/mobula/tests/integration/configured.Journal.Threads","doc":"Threads returns GOMAXPROCS.","results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}]}
+{"name":"Threads","id":"github.com/mobula-dev/mobula/tests/integration/configured.Journal.Threads","doc":"Threads returns GOMAXPROCS.","results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Write","id":"github.com/mobula-dev/mobula/tests/integration/configured.Journal.Write","doc":"Write runs until it is cancelled, and returns a moment later."}]},
+{"name":"Reader","id":"github.com/mobula-dev/mobula/tests/integration/configured.Reader","doc":"Reader is an actor without a method Close.","constructors":[
+{"name":"NewReader","id":"github.com/mobula-dev/mobula/tests/integration/configured.NewReader"}],"methods":[
+{"name":"Write","id":"github.com/mobula-dev/mobula/tests/integration/configured.Reader.Write","doc":"Write is like the method of Journal."}]}]}
 `)
 }

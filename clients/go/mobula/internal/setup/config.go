@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/setup/variables"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -17,7 +18,7 @@ const configBytesMax = 64 << 10
 // variables of a job.
 func Variable(function string) string {
 	sum := sha256.Sum256([]byte(function))
-	return fmt.Sprintf("MOBULA_GO_SETUP_%X", sum[:8])
+	return fmt.Sprintf("%s%X", variables.Prefix, sum[:8])
 }
 
 // Encode returns the value of such a variable.

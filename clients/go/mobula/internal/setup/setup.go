@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/setup/variables"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -25,8 +25,7 @@ const (
 // function is a set-up function.
 type function struct {
 	name     string
-	run      func(ctx context.Context, config string) (context.Context, func() error, error)
-	config   string
+	run      func(context.Context) (context.Context, func() error, error)
 	teardown func() error // nil until run has succeeded, and if there is nothing to undo; guarded by runner.mu
 }
 
@@ -44,8 +43,8 @@ type runner struct {
 // Register adds a set-up function to the program.
 func Register[C any](name string, f func(context.Context, C) (context.Context, func() error, error)) {
 	r, _ := core.SetupOr(new(runner)).(*runner)
-	r.add(name, func(ctx context.Context, text string) (context.Context, func() error, error) {
-		config, err := decode[C](text)
+	r.add(name, func(ctx context.Context) (context.Context, func() error, error) {
+		config, err := decode[C](variables.Get(Variable(name)))
 		if err != nil {
 			return nil, nil, fmt.Errorf("read the configuration: %w", err)
 		}
@@ -53,7 +52,7 @@ func Register[C any](name string, f func(context.Context, C) (context.Context, f
 	})
 }
 
-func (r *runner) add(name string, run func(context.Context, string) (context.Context, func() error, error)) {
+func (r *runner) add(name string, run func(context.Context) (context.Context, func() error, error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.functions = append(r.functions, &function{name: name, run: run})
@@ -65,10 +64,6 @@ func (r *runner) Start(rt *core.Runtime, ready func()) *core.SetupAttempt {
 	defer r.mu.Unlock()
 	if r.attempt == nil {
 		r.ctx, r.cancel = context.WithCancel(core.WithRuntime(context.Background(), rt))
-		for _, f := range r.functions {
-			f.config = os.Getenv(Variable(f.name))
-			_ = os.Unsetenv(Variable(f.name)) // Subprocesses must not inherit its secrets. The name is valid.
-		}
 	} else if r.failed.IsZero() || time.Since(r.failed) < retryPause {
 		return r.attempt
 	}
@@ -87,7 +82,7 @@ func (r *runner) run(ctx context.Context, a *core.SetupAttempt, functions []*fun
 		var next context.Context
 		var teardown func() error
 		err := <-protect(func() (err error) {
-			next, teardown, err = f.run(ctx, f.config) //nolint:fatcontext // Each function adds its values.
+			next, teardown, err = f.run(ctx) //nolint:fatcontext // Each function adds its values.
 			return err
 		})
 		slow.Stop()
