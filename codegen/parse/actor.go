@@ -166,6 +166,7 @@ func (d *describer) method(a *model.Actor, m *functionMark) *model.Function {
 	name := m.decl.Name.Name
 	if !m.decl.Name.IsExported() || m.has(directiveLocal) {
 		d.uselessDirectives(m, a.Name)
+		d.warnOfUncalledClose(m, a.Name)
 		return nil
 	}
 	sig := d.signatureOf(m.decl)
@@ -183,6 +184,17 @@ func (d *describer) method(a *model.Actor, m *functionMark) *model.Function {
 	d.views(f, m.decl)
 	d.backpressure(f, m.decl)
 	return f
+}
+
+// warnOfUncalledClose warns of a local method Close that the worker does not call. A remote method of that name may have another purpose.
+func (d *describer) warnOfUncalledClose(m *functionMark, actor string) {
+	if m.decl.Name.Name != "Close" {
+		return
+	}
+	if sig := d.signatureOf(m.decl); sig != nil && (sig.Params().Len() > 0 || !types.Identical(sig.Results(), tuple(errorType))) {
+		d.problems.warn(d.fset.Position(m.decl.Name.Pos()), UncalledClose, fmt.Sprintf("method %s.Close does not run when the actor stops", actor),
+			"a worker calls only Close() error", "give it that signature, or rename it")
+	}
 }
 
 // uselessDirectives reports the directives of a method that is not remote: they would be ignored.

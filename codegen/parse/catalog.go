@@ -153,7 +153,9 @@ func (s *schemas) declared(t types.Type) (*declaration, *fault) {
 	}
 	for _, d := range s.catalog.all[key(t)] {
 		if s.catalog.together(d.path, s.pkg.Path()) {
-			return nil, s.fault(t, reason{"another package of the program changes how it is sent", s.catalog.importFix(d, s.pkg.Path())}).settle()
+			bad := s.fault(t, reason{"another package of the program changes how it is sent", s.catalog.importFix(d, s.pkg.Path())})
+			bad.lacksImport = true
+			return nil, bad.settle()
 		}
 	}
 	return nil, nil

@@ -44,6 +44,7 @@ const (
 	NoConstructor       Code = "MOB206"
 	LostField           Code = "MOB207"
 	MisplacedStream     Code = "MOB208"
+	UncalledClose       Code = "MOB209"
 	NameTaken           Code = "MOB301"
 	PredeclaredShadowed Code = "MOB302"
 	FileNameTaken       Code = "MOB303"
@@ -65,7 +66,7 @@ func Codes() []Code {
 		Unexported, DuplicateDirective, UnknownOption, BadOptionValue, MisplacedOption,
 		RepeatedOption, NotAStruct, NotInstantiated, BadInstantiation, GenericNotSupported,
 		MixedConstraints, InTestFile, BadArguments, BadCodec, BadUnion, NotASetup, CannotBeSent, Unresolved,
-		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream, NameTaken,
+		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream, UncalledClose, NameTaken,
 		PredeclaredShadowed, FileNameTaken, OutsideModule, FileArgument, NoCrossLanguageName, NoSchema, ListFailed,
 		PackageMissing, NothingMatched, FileFailed, GeneratorBroken,
 	}

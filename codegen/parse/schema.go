@@ -42,6 +42,8 @@ type fault struct {
 	reason reason
 	// settled is true once it is known that the user can follow the reason's fix.
 	settled bool
+	// lacksImport is true if the type has a codec or a union in a package that the described package does not import.
+	lacksImport bool
 	// field is the innermost field on the path that the user can tag, and fieldSteps is the number of steps after it.
 	field      string
 	fieldSteps int
@@ -201,12 +203,13 @@ func (s *schemas) define(d *model.Definition, t *types.Named) *fault {
 	bad = s.try(func() *fault {
 		bad := s.defineByKind(d, t)
 		if bad == nil && s.prefersJSON(d, t) {
-			d.NeedsRegistration, bad = true, &fault{}
+			bad = &fault{}
 		}
 		return bad
 	})
-	if bad != nil && !bad.unresolved {
-		d.Form, d.Fields, d.Underlying = model.Text, nil, nil
+	if bad != nil && !bad.unresolved && !bad.lacksImport {
+		// The runtime could send the fields if another package has registered a union for one of them, so it is told the form.
+		d.Form, d.Fields, d.Underlying, d.NeedsRegistration = model.Text, nil, nil, d.Type.VisibleIn(s.pkg.Path())
 		return nil
 	}
 	return bad

@@ -204,13 +204,21 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 			out = append(out, "*")
 			star = true
 		}
-		text := name + ": " + f.use("mobula.stubs", "Arg") + "[" + t + "]"
+		text := name + ": " + f.arg(p.GetType()) + "[" + t + "]"
 		if p.GetOptional() {
 			text = withDefault(name, f.use("mobula.stubs", "Arg"), t, p.GetDefault())
 		}
 		out = append(out, text)
 	}
 	return out, nil
+}
+
+// arg returns the generic type of a parameter. If the parameter may be a pointer, it also takes the ref of an optional value.
+func (f *file) arg(t *schemav1.Type) string {
+	if schema.MayBePointer(f.schema, f.types[t.GetId()]) {
+		return f.use("mobula", "stubs") + ".PointerArg"
+	}
+	return f.use("mobula.stubs", "Arg")
 }
 
 // actors writes the classes of actors.

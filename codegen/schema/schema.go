@@ -259,3 +259,11 @@ func ResultType(r *schemav1.Parameter) *schemav1.Type {
 	}
 	return r.GetType()
 }
+
+// MayBePointer reports whether a parameter of a declared type may be a pointer in the source. A schema does not say so, because it describes a Go
+// pointer to a structure as the structure itself, and a structure with a codec as its encoded type. d may be nil.
+func MayBePointer(s *schemav1.Schema, d *schemav1.Definition) bool {
+	scalars := []schemav1.Type_Kind{schemav1.Type_KIND_BOOL, schemav1.Type_KIND_INT, schemav1.Type_KIND_UINT, schemav1.Type_KIND_FLOAT}
+	return s.GetLanguage() == schemav1.Language_LANGUAGE_GO && d != nil && d.GetForm() != schemav1.Definition_FORM_ENUM &&
+		!slices.Contains(scalars, d.GetType().GetKind())
+}

@@ -208,11 +208,20 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 			out = append(out, "..."+name+": "+strings.TrimPrefix(listOf(t), "readonly "))
 		case i >= optional:
 			out = append(out, name+"?: "+t)
+		case f.mayBePointer(p.GetType()):
+			out = append(out, name+": "+t+" | "+f.use("type Ref")+"<"+t+" | null>")
 		default:
 			out = append(out, name+": "+t)
 		}
 	}
 	return out, nil
+}
+
+// mayBePointer reports whether a Go function may take a pointer for a parameter whose type is an alias, as with a codec. The parameter then also
+// takes the ref of a pointer. The client's types allow that for structures.
+func (f *file) mayBePointer(t *schemav1.Type) bool {
+	d := f.types[t.GetId()]
+	return schema.MayBePointer(f.schema, d) && d.GetForm() != schemav1.Definition_FORM_STRUCTURE && d.GetForm() != schemav1.Definition_FORM_UNION
 }
 
 // shapes returns the properties that describe how a function's arguments and results are converted. Plain data needs no

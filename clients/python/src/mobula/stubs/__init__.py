@@ -28,6 +28,9 @@ T = TypeVar("T")
 Arg: TypeAlias = T | ObjectRef[T]
 """An argument of a remote function: a value, or a ref to one."""
 
+PointerArg: TypeAlias = T | ObjectRef[T | None]
+"""An argument for which a Go function may take a pointer. It may also be the ref of a pointer that another Go function returns."""
+
 __all__ = [
     "Actor",
     "Arg",
@@ -35,6 +38,7 @@ __all__ = [
     "IntEnum",
     "Method",
     "MethodOf",
+    "PointerArg",
     "RemoteError",
     "Source",
     "StrEnum",
