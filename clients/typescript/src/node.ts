@@ -116,11 +116,11 @@ export async function joinNode(address: string, prepare?: Prepare): Promise<Conn
  * Starts a node that stops when the session on its connection closes, or when this process exits.
  *
  * `membership` makes it a node of a cluster, and has more fields of Go's agent.Config. The connection then carries no session, and the node stops when the
- * connection closes.
+ * connection closes. With `logs`, the node prints what workers print after the session has closed, such as the errors of their clean-up.
  */
 export async function startNode(
   settings: NodeSettings,
-  { membership, prepare, dashboard }: { membership?: object; prepare?: Prepare; dashboard?: DashboardSettings } = {},
+  { membership, prepare, dashboard, logs }: { membership?: object; prepare?: Prepare; dashboard?: DashboardSettings; logs?: boolean } = {},
 ): Promise<StartedNode> {
   const program = findProgram();
   const directory = mkdtempSync(join(tmpdir(), "mobula-node-"));
@@ -143,6 +143,7 @@ export async function startNode(
     StoreBytes: settings.storeBytes,
     MetricsPort: settings.metricsPort,
     Dashboard: dashboard,
+    FinalOutput: logs,
     ...membership,
   };
   const env: NodeJS.ProcessEnv = { ...process.env };

@@ -165,7 +165,7 @@ function useSession(current: Session): void {
 async function openSession(attempt: Attempt, options: InitOptions) {
   const { namespace = "", workerEnv = {}, logs = true, project, priority: given, setup, ...settings } = options;
   const priority = jobPriority(given);
-  const { connection, files, projectEnv } = await reachNode(attempt, project, settings);
+  const { connection, files, projectEnv } = await reachNode(attempt, project, logs, settings);
   const { relay, owned } = connection;
   const directory = files?.directory ?? attempt.workingDirectory;
   const hello = {
@@ -215,7 +215,12 @@ async function announceSession(opened: Session, owned: boolean, settings: Dashbo
 }
 
 /** Starts a node or a relay, or finds a running node. It sends the project there, and connects. */
-async function reachNode({ address, option, failover }: Attempt, project: InitOptions["project"], settings: NodeSettings & DashboardOptions) {
+async function reachNode(
+  { address, option, failover }: Attempt,
+  project: InitOptions["project"],
+  logs: boolean,
+  settings: NodeSettings & DashboardOptions,
+) {
   let files = project === undefined || project === false ? undefined : readProject(project);
   const dashboard = dashboardSettings(settings);
   const relay = isRemote(address) ? await reachCluster(address, option, failover) : undefined;
@@ -230,7 +235,7 @@ async function reachNode({ address, option, failover }: Attempt, project: InitOp
       if (files) projectEnv.MOBULA_RUNTIME_ENV = sendProject(files, nodeDirectory);
     };
     if (relay) return { connection: await joinRelay(relay, prepare), files, projectEnv };
-    return { connection: address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard }), files, projectEnv };
+    return { connection: address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard, logs }), files, projectEnv };
   } catch (error) {
     await relay?.close();
     throw error;
@@ -367,7 +372,7 @@ function printer(): (notice: Notice) => void {
       if (line.startsWith(SOURCE)) sources.set(`${pid} ${kind}`, line.slice(SOURCE.length));
       else if (kind === Notice_Kind.WARNING) stream.write(`mobula: ${inTypeScript(line)}\n`);
       else if (isJsonObject(line)) stream.write(`${line}\n`);
-      else stream.write(`(${sources.get(`${pid} ${kind}`) ?? source} pid=${pid}) ${line}\n`);
+      else stream.write(`(${sources.get(`${pid} ${kind}`) || source} pid=${pid}) ${line}\n`);
     }
   };
 }

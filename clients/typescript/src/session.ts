@@ -19,6 +19,7 @@ import {
   KillActorSchema,
   type Notice,
   Notice_Drain,
+  Notice_Kind,
   NoticeSchema,
   PutSchema,
   QuerySchema,
@@ -123,6 +124,7 @@ export class Session {
   #ids = 0;
   #sequence = 0;
   #query = 0n;
+  #printed = 0n; // notices of output
   #results = { taken: 0, granted: RESULT_WINDOW };
 
   /** Opens a session on a connection, which it takes over. */
@@ -607,7 +609,13 @@ export class Session {
       const idAt = (at: number) => Buffer.concat([alias.subarray(at, at + 16)], ID_BYTES);
       const entry = this.#objects.get(keyOf(idAt(0), this.welcome.idRoot));
       if (entry) entry.aliasOf = idAt(16);
-    } else this.#listener.notice?.(notice);
+    } else {
+      this.#listener.notice?.(notice);
+      // The program's own node prints the output that is not acknowledged when the program exits.
+      if (this.#connection.owned && (notice.kind === Notice_Kind.STDOUT || notice.kind === Notice_Kind.STDERR)) {
+        this.#frames.send(FrameKind.CREDIT, toBinary(CreditSchema, create(CreditSchema, { acked: ++this.#printed })));
+      }
+    }
   }
 
   #onResult(payload: Uint8Array): void {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 
-import { replay } from "../src/index.js";
+import { replay, setup } from "../src/index.js";
 import { signatureOf } from "../src/replay/signature.js";
 import { readTask, writeTask } from "../src/replay/task-file.js";
 import { long } from "./framework.js";
@@ -86,6 +86,23 @@ test("the stored sample replays", async () => {
     yield* [items, renamed];
   }
   assert.deepEqual(await replay(sample("typescript"), { function: both }), [Int32Array.of(1, 2, 3), 0]);
+});
+
+const events: string[] = [];
+const services = setup("services", (word: string, { defer, use }) => {
+  defer(() => events.push("teardown"));
+  use((_, next) => {
+    events.push("middleware");
+    return next();
+  });
+  return word;
+});
+
+test("a replay runs inside a set-up, which is torn down also after a failure", async () => {
+  const fails = (_items: unknown, _divisor: unknown) => assert.fail(services.get());
+  await assert.rejects(replay(sample("typescript"), { function: fails, setup: services.with("configured") }), { message: "configured" });
+  assert.deepEqual(events, ["middleware", "teardown"]);
+  assert.throws(() => services.get(), /has not run in this process/);
 });
 
 test("an unsuitable file is refused", async (t) => {

@@ -7,8 +7,9 @@ import { inspect } from "node:util";
 
 import * as mobula from "../src/index.js";
 import * as app from "./application.js";
-import { installPackage, testNode } from "./cluster.js";
-import { eventually } from "./framework.js";
+import { installPackage, lives, testNode } from "./cluster.js";
+import { eventually, long } from "./framework.js";
+import { project } from "./project.js";
 
 const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
 const config: app.Config = { log: join(directory, "log"), password: "secret", since: new Date(5), outage: join(directory, "outage") };
@@ -60,3 +61,43 @@ test("at shutdown, an actor is disposed of before its worker's set-up is torn do
   assert.ok(journal, "its handle was kept");
   await assert.rejects(mobula.init({ setup: app.services as never }), /pass mySetup\.with\(config\)/);
 });
+
+const HANGS = `
+import * as mobula from "mobula";
+const services = mobula.setup("services", (_, { defer }) => defer(() => new Promise(() => {})));
+const pid = mobula.remote("pid", () => process.pid);
+await mobula.init({ numCpus: 1, setup: services.with() });
+console.log(await pid.call());
+`;
+
+test("a teardown that hangs is reported, and its worker is killed", long("it waits for the limit of five seconds"), async (t) => {
+  const [pid, ...rest] = (await project(t, { "driver.mjs": HANGS }).sh("node driver.mjs 2>&1")).split("\n");
+  assert.match(rest.join(), /The teardown of the set-up function is still running/);
+  assert.ok(!lives(Number(pid)));
+});
+
+const FAILS = `
+import * as mobula from "mobula";
+const Log = mobula.actor("Log", class {
+  write() { console.log("written"); }
+  [Symbol.dispose]() { throw new Error("the disk is full"); }
+});
+await mobula.init({ numCpus: 1 });
+const write = process.stdout.write.bind(process.stdout);
+process.stdout.write = (text) => {
+  setImmediate(process.argv[2] === "exit" ? () => process.exit(0) : mobula.shutdown);
+  clearInterval(alive);
+  return write(text);
+};
+const alive = setInterval(() => {}, 1000);
+globalThis.log = Log.remote();
+log.write.remote();
+`;
+
+for (const end of ["shutdown", "exit"]) {
+  test(`the error of a dispose method is shown after ${end}, and no earlier line is repeated`, async (t) => {
+    const output = await project(t, { "driver.mjs": FAILS }).sh(`node driver.mjs ${end} 2>&1`);
+    assert.match(output, /The dispose method of .*Log has failed: Error: the disk is full/);
+    assert.equal(output.match(/written/g)?.length, 1, output);
+  });
+}

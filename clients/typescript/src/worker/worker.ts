@@ -20,6 +20,7 @@ import { decodeConsumed, StreamCredit } from "./stream-credit.js";
 
 const FAILED_CALL_MS = 1000; // how long a call may take to return after a stray error, as after a cancellation
 const CLEAN_UP_MS = 30_000; // It matters only if the node is gone, because a node kills the process earlier.
+const SLOW_CLEAN_UP_MS = 4000; // The node kills a worker five seconds after it has asked it to exit.
 
 /** A task in this process, from its arrival to its outcome. */
 export class Call {
@@ -245,6 +246,8 @@ export class Worker {
     this.isEnding = true;
     this.leaving = true;
     for (const call of this.#calls.values()) call.cancel("the worker is stopping");
+    let step = `The dispose method of ${this.actorClass}`;
+    setTimeout(() => console.error(`${step} is still running, and the worker is killed when its clean-up has taken five seconds.`), SLOW_CLEAN_UP_MS);
     setTimeout(() => process.exit(0), CLEAN_UP_MS);
     const actor = this.actor as Partial<Disposable & AsyncDisposable> | undefined;
     this.actor = undefined;
@@ -253,8 +256,14 @@ export class Worker {
     };
     runOutside(dispose)
       .catch((error: unknown) => console.error(`The dispose method of ${this.actorClass} has failed:`, error))
-      .then(() => this.setup?.tearDown())
-      .then(closeTracing)
+      .then(() => {
+        step = "The teardown of the set-up function";
+        return this.setup?.tearDown();
+      })
+      .then(() => {
+        step = "The export of the spans";
+        return closeTracing();
+      })
       .finally(() => process.exit(0));
   }
 
