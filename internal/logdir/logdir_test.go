@@ -47,7 +47,20 @@ func all(t interface {
 }
 
 // written is the oracle: the lines that were written, each with its task.
-type written []struct{ task, line string }
+type written []writtenLine
+
+type writtenLine struct {
+	task, line string
+	size       int // with the mark before it
+}
+
+// size returns the bytes of the last lines, with their marks.
+func (w written) size(last int) (bytes int) {
+	for _, l := range w[len(w)-last:] {
+		bytes += l.size
+	}
+	return bytes
+}
 
 func (w written) of(task string) (lines []string) {
 	for _, l := range w {
@@ -76,13 +89,14 @@ func TestWhatIsReadIsTheEndOfWhatWasWritten(t *testing.T) {
 		for range rapid.IntRange(1, 60).Draw(t, "writes") {
 			var batch, mark []byte
 			for range rapid.IntRange(1, 4).Draw(t, "lines") {
+				before := len(batch)
 				if next := rapid.SampledFrom([]string{task, "aa", "bb", ""}).Draw(t, "task"); next != task {
 					task, mark = next, TaskMark(next, "f")
 					batch = append(batch, mark...)
 				}
 				line := fmt.Sprintf("%d%s\n", len(lines), strings.Repeat("x", rapid.IntRange(0, 60).Draw(t, "length")))
 				batch = append(batch, line...)
-				lines = append(lines, struct{ task, line string }{task, line})
+				lines = append(lines, writtenLine{task, line, len(batch) - before})
 			}
 			if _, err := f.Write(batch); err != nil {
 				t.Fatal(err)
@@ -102,7 +116,7 @@ func check(t *rapid.T, d *Dir, lines written, limit int64) {
 		if !strings.HasSuffix(want, got) || lost == 0 && got != want {
 			t.Fatalf("task %q: read %q of %q, %d lost", task, got, want, lost)
 		}
-		if task == "" && len(got) < min(len(want), int(limit)/2) {
+		if task == "" && got != want && lines.size(strings.Count(got, "\n")) < int(limit)/2 {
 			t.Fatalf("only %d of %d bytes are left", len(got), len(want))
 		}
 		count := rapid.IntRange(0, 30).Draw(t, "tail")

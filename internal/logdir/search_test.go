@@ -175,7 +175,7 @@ func TestStoredLogsAreSearchedAndOutputCannotForgeAMark(t *testing.T) {
 
 func TestTheFilesOfALogOfJSONLinesHaveOnlyJSONLines(t *testing.T) {
 	t.Parallel()
-	d := openDir(t, Limits{FileBytes: 400})
+	d := openDir(t, Limits{FileBytes: 300})
 	f := d.CreateTimed("log", "j")
 	defer f.Close() //nolint:errcheck // The test has read what it wrote.
 	const source, forged = `a "b" <c> \ é`, MarkPrefix + `"job k"}`

@@ -20,6 +20,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/configured/greeting"
 )
 
+//go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen ./...
+
 // Config configures the workers.
 type Config struct {
 	// Events is the file to which the workers append what happens.
