@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
 // testdata/README.md describes the samples.
@@ -22,7 +24,7 @@ import (
 // allRecords returns the records of every table.
 func (r *rig) allRecords(m *machine) (records []*mobulav1.Record) {
 	r.t.Helper()
-	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_LINEAGE; table++ {
+	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_GROUPS; table++ {
 		req := &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: table}}
 		for more := true; more; more = len(req.GetPageToken()) > 0 {
 			page, err := m.control().ListRecords(r.t.Context(), req)
@@ -41,6 +43,7 @@ func (r *rig) wantSampleRecords(m *machine, sample string, adjust ...func(got, w
 	want := new(mobulav1.ListRecordsResponse)
 	r.must(protojson.Unmarshal(text, want))
 	got := r.allRecords(m)
+	want.Records = r.convertedGroups(want.GetRecords(), got)
 	if len(got) != len(want.GetRecords()) {
 		r.t.Fatalf("there are %d records, want %d: %v", len(got), len(want.GetRecords()), got)
 	}
@@ -56,6 +59,32 @@ func (r *rig) wantSampleRecords(m *machine, sample string, adjust ...func(got, w
 	if shards := r.servers(m).GetShards(); shards != 2 {
 		r.t.Errorf("there are %d shards, want 2", shards)
 	}
+}
+
+// convertedGroups replaces the keys of placement groups in a sample's records by the records of the same groups in got.
+func (r *rig) convertedGroups(sample, got []*mobulav1.Record) (want []*mobulav1.Record) {
+	r.t.Helper()
+	var groups []*mobulav1.Record
+	for _, record := range sample {
+		switch record.GetKey().GetNamespace() {
+		case keyspace.GroupNames:
+		case keyspace.DetachedGroups:
+			old := new(mobulav1.DetachedGroup)
+			r.must(old.UnmarshalVT(record.GetKey().GetValue()))
+			i := slices.IndexFunc(got, func(record *mobulav1.Record) bool {
+				g, request := record.GetGroup(), new(mobulav1.CreatePlacementGroup)
+				return request.UnmarshalVT(g.GetRequest()) == nil && proto.Equal(request, old.GetRequest()) && g.GetDetached() && !g.GetRemoved() &&
+					g.GetNamespace() == old.GetNamespace() && g.GetName() == request.GetName()
+			})
+			if i < 0 {
+				r.t.Fatalf("the group %v has no record", old)
+			}
+			groups = append(groups, got[i])
+		default:
+			want = append(want, record)
+		}
+	}
+	return append(want, groups...)
 }
 
 // wantSampleUsable checks that the server takes writes, and that they survive a restart together with the sample's keys.

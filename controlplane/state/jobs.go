@@ -98,7 +98,7 @@ func (s *State) toldOfEnd(job *mobulav1.JobRecord) (nodes []*mobulav1.NodeRef) {
 	return []*mobulav1.NodeRef{job.GetNode()}
 }
 
-// endWorkOf ends the actors of an ended job, except for the detached ones. Their descendants and the lineage stay while the job is open.
+// endWorkOf ends the actors and placement groups of an ended job, except for the detached ones. Their descendants and the lineage stay while the job is open.
 func (s *State) endWorkOf(id string) {
 	job, _ := s.jobs.get(id)
 	ended := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED, Message: fmt.Sprintf("job %x ended", id)}
@@ -108,6 +108,7 @@ func (s *State) endWorkOf(id string) {
 			s.releaseName(actor)
 		}
 	}
+	s.removeGroupsOf(id, job)
 	if !job.GetOpen() && len(s.lineageByJob.keys(id, 1)) > 0 {
 		s.sweeping += id
 	}

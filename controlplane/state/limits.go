@@ -17,6 +17,12 @@ const (
 	MaxLineageSpec = 4 << 10
 	// MaxActorSpec is the longest actor spec in bytes.
 	MaxActorSpec = 64 << 10
+	// MaxGroupRequest is the longest request of a placement group in bytes.
+	MaxGroupRequest = 768 << 10
+	// MaxGroupBytes limits the placement groups that are not removed. Every node keeps a copy of their records. It is room for 200,000 small ones.
+	MaxGroupBytes = 64 << 20
+	// MaxRemovedGroups is how many of the most recently removed placement groups are kept, within MaxRemovedGroupBytes.
+	MaxRemovedGroups, MaxRemovedGroupBytes = 1000, 8 << 20
 	// MaxMessage is the longest text for people in bytes.
 	MaxMessage = 4 << 10
 	// MaxBatchBytes is the largest batch: below the 4 MiB that a gRPC server takes by default, and room for the largest value.
@@ -45,7 +51,8 @@ const (
 //   - Version 1 sends the end of a job to every node, and refuses that end or a drain if the outbox is full.
 //   - Version 2 adds Batch.sender, and refuses the commands of a dead node.
 //   - Version 3 keeps a job open while it has a detached actor, and adds CreateActor.outlives_driver.
-const EntryVersion = 3
+//   - Version 4 adds the records of placement groups, and converts the keys that have held detached groups and the names of groups.
+const EntryVersion = 4
 
 // idSize is the length of node, job, actor, task, worker and client ids.
 const idSize = 16

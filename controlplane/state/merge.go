@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
 // revisionLeap is how far ForceNewCluster advances the revision. It exceeds any number of lost writes, so that no version of a key is used
@@ -18,7 +19,7 @@ func Merge(views Views, nowUnixNs int64) *State {
 	s := New(0, AllSlots())
 	s.now, s.revision, s.lastEffect, s.batches = nowUnixNs, zero.revision, zero.lastEffect, zero.batches
 	s.limits, s.sweeping, s.layout = zero.limits, zero.sweeping, zero.layout
-	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_LINEAGE; table++ {
+	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_GROUPS; table++ {
 		for _, r := range zero.scan(table, "") {
 			s.store(r)
 		}
@@ -74,7 +75,7 @@ func ForceNewCluster(s *State, layout *mobulav1.Layout) {
 }
 
 // EndAllNodes records that every node of a merged state has shut down, which ends all jobs and actors too. It also deletes the keys of the
-// given namespaces.
+// given namespaces. keyspace.DetachedGroups also stands for the records that have replaced its keys.
 func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
 	s.now = nowUnixNs
 	var commands []*mobulav1.Command
@@ -87,6 +88,11 @@ func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
 	for _, key := range s.keys.from("") {
 		if slices.Contains(namespaces, key.GetNamespace()) {
 			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: key.GetNamespace(), Key: key.GetKey()}}})
+		}
+	}
+	for _, g := range s.groups.from("") {
+		if slices.Contains(namespaces, keyspace.DetachedGroups) {
+			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: g.GetGroupId()}})
 		}
 	}
 	for _, c := range commands {

@@ -44,6 +44,7 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d nodes are alive, which is the limit", MaxLiveNodes)
 	}
 	s.putNode(next)
+	s.adoptGroups(ref)
 	r := ok()
 	r.Epoch = ref.GetEpoch()
 	return r
@@ -93,7 +94,8 @@ func (s *State) markNodeDead(c *mobulav1.MarkNodeDead) *mobulav1.CommandResult {
 }
 
 // endEpoch applies the consequences of the end of a node's epoch. Its jobs fail, and its effects are dropped. Each of its actors restarts
-// if the actor's owner is alive and a restart is allowed. Otherwise the actor is marked dead but keeps its name.
+// if the actor's owner is alive and a restart is allowed. Otherwise the actor is marked dead but keeps its name. Its placement groups
+// get another manager.
 func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why string) {
 	ref := node.GetRef()
 	text := epochText(ref) + " was lost"
@@ -123,6 +125,7 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 			s.endJob(job, mobulav1.JobStatus_JOB_STATUS_FAILED, cause)
 		}
 	}
+	s.leaveGroups(ref)
 	s.dropEffects(string(ref.GetNodeId()))
 }
 
@@ -167,7 +170,7 @@ func (s *State) putNode(n *mobulav1.NodeRecord) {
 	s.keepForMirrors()
 }
 
-// prune deletes the oldest dead nodes, finished jobs and dead actors that exceed the limits. It runs after each command, so that at most a
+// prune deletes the oldest dead nodes, finished jobs, dead actors and removed groups that exceed the limits. It runs after each command, so that at most a
 // few records are over the limit.
 func (s *State) prune() {
 	for s.deadNodes.len() > int(s.limits.GetDeadNodes()) {
@@ -183,4 +186,5 @@ func (s *State) prune() {
 	for s.deadActors.len() > int(s.limits.GetDeadActors()) {
 		s.forgetActor(s.deadActors.first())
 	}
+	s.pruneGroups()
 }

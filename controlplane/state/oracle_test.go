@@ -66,7 +66,28 @@ func drawCommand(t *rapid.T, s *State) *mobulav1.Command {
 			l.DeadNodes, l.EndedJobs, l.DeadActors = 1, uint32(n("jobs kept", 1, 3)), 2
 		})
 	default:
+		if rapid.Bool().Draw(t, "about a group") {
+			return drawGroupCommand(t, s, job, ref(node, epoch), name)
+		}
 		return drawKeyCommand(t)
+	}
+}
+
+func drawGroupCommand(t *rapid.T, s *State, job int, node *mobulav1.NodeRef, name string) *mobulav1.Command {
+	group := rapid.IntRange(50, 53).Draw(t, "group")
+	old, exists := s.groups.get(string(id16(group)))
+	switch {
+	case !exists || old.GetRemoved():
+		return createGroup(group, 0, func(g *mobulav1.GroupRecord) {
+			g.JobId, g.Creator, g.Name = id16(job), node, name
+			g.Detached, g.OutlivesDriver = rapid.Bool().Draw(t, "detached"), rapid.Bool().Draw(t, "outlives")
+		})
+	case rapid.IntRange(0, 3).Draw(t, "remove") == 0:
+		return removeGroup(group)
+	default:
+		c := updateGroup(group, 0, old.GetUpdate()+1, &mobulav1.GroupHost{Node: node, Ready: rapid.Bool().Draw(t, "ready")})
+		c.GetUpdateGroup().Manager = old.GetManager()
+		return c
 	}
 }
 
@@ -215,6 +236,7 @@ func TestChangesMirrorTheTables(t *testing.T) {
 		for table := mobulav1.Table_TABLE_NODES; table < mobulav1.Table_TABLE_LINEAGE; table++ {
 			mirror[table] = map[string]*mobulav1.Record{}
 		}
+		mirror[mobulav1.Table_TABLE_GROUPS] = map[string]*mobulav1.Record{}
 		var sequence, last uint64
 		for range rapid.IntRange(1, 25).Draw(t, "entries") {
 			out := mustApply(t, s, drawEntry(t, s, &sequence))
@@ -276,6 +298,14 @@ func checkInvariants(t *rapid.T, mirror map[mobulav1.Table]map[string]*mobulav1.
 			endedJobs++
 		} else if runs(job) && !lives(r.GetJob().GetNode()) {
 			t.Fatalf("job runs on a node that does not live: %v", r)
+		}
+	}
+	for _, r := range mirror[mobulav1.Table_TABLE_GROUPS] {
+		g, job := r.GetGroup(), jobs[string(r.GetGroup().GetJobId())].GetJob()
+		managed := lives(g.GetManager()) || g.GetManager() == nil && int(deadNodes) == len(nodes)
+		if !g.GetRemoved() && (!managed || !runs(job) && !g.GetDetached() && (!g.GetOutlivesDriver() || !job.GetOpen())) ||
+			slices.ContainsFunc(g.GetHosts(), func(h *mobulav1.GroupHost) bool { return !lives(h.GetNode()) }) {
+			t.Fatalf("group lives without its nodes or job: %v", r)
 		}
 	}
 	holders := map[string]int{}

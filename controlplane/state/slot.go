@@ -5,7 +5,7 @@ import "math/bits"
 // SlotCount is the fixed number of slots into which everything with an id hashes.
 const SlotCount = 256
 
-// clusterSlot holds the tables that are not spread: nodes, jobs, names, functions, keys.
+// clusterSlot holds the tables that are not spread: nodes, jobs, names, functions, keys, placement groups.
 const clusterSlot = 0
 
 // SlotOf returns the slot of a task, an object or an actor: that of its first 16 bytes, which are the task's. It is part of the

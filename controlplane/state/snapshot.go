@@ -19,8 +19,8 @@ import (
 const (
 	snapshotMagic   = "mobula/s"
 	snapshotVersion = 1
-	// maxFrame is above the largest record, a key with a value of 1 MiB.
-	maxFrame = MaxValue + 64<<10
+	// maxFrame is above the largest record, a placement group with its request and an update of 1 MiB.
+	maxFrame = MaxGroupRequest + MaxValue + 64<<10
 )
 
 // ErrSnapshot is matched by errors about snapshots that cannot be read: damaged, cut short, or of another version.
@@ -70,7 +70,7 @@ func (f *frames) writeAll(v *View) {
 		Limits: v.limits, SweepingJobs: []byte(v.sweeping),
 		Layout: v.layout, ClusterRevision: v.clusterRevision, AdoptAttempt: v.adoptAttempt, AdoptParts: v.adoptParts,
 	}}})
-	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_LINEAGE; table++ {
+	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_GROUPS; table++ {
 		for _, r := range v.scan(table, "") {
 			f.write(&mobulav1.SnapshotRecord{Kind: &mobulav1.SnapshotRecord_Record{Record: r}})
 		}
@@ -252,6 +252,10 @@ func checkRecord(r *mobulav1.Record) error {
 		err = first(err, checkID("job_id", k.Actor.GetJobId()), checkNode(k.Actor.GetNode()))
 	case *mobulav1.Record_Lineage:
 		err = first(err, checkID("job_id", k.Lineage.GetJobId()))
+	case *mobulav1.Record_Group:
+		if err = first(err, checkGroupNodes(k.Group)); !k.Group.GetDetached() && !k.Group.GetRemoved() {
+			err = first(err, checkID("job_id", k.Group.GetJobId()))
+		}
 	}
 	return err
 }

@@ -76,10 +76,13 @@ type tables struct {
 	functions tree[*mobulav1.FunctionRecord]
 	keys      tree[*mobulav1.KeyRecord]
 	lineage   tree[*mobulav1.LineageRecord]
+	groups    tree[*mobulav1.GroupRecord]
 	clients   tree[*mobulav1.ClientRecord]
 	results   tree[*mobulav1.ResultRecord]
 	outbox    tree[*mobulav1.Effect]
 	journal   tree[*mobulav1.RecordEvent] // revision, table, id; see mirror.go.
+
+	groupNames tree[string] // The ids of the groups that are not removed. It is derived from groups, and is here because views need it.
 }
 
 // New returns the empty state of a shard that owns the given slots.
@@ -102,6 +105,9 @@ func (s *State) Apply(entry *mobulav1.LogEntry) (Outcome, error) {
 		return Outcome{}, err
 	}
 	s.now, s.version, s.changes, s.effects = entry.GetTimeUnixNs(), entry.GetVersion(), nil, false
+	if s.version >= 4 {
+		s.convertGroupKeys()
+	}
 	out := Outcome{Results: make([]*mobulav1.BatchResult, 0, len(entry.GetBatches()))}
 	for _, b := range entry.GetBatches() {
 		out.Results = append(out.Results, s.applyBatch(b))
@@ -216,6 +222,16 @@ func (s *State) dispatch(c *mobulav1.Command) *mobulav1.CommandResult {
 		return s.putLineage(k.PutLineage)
 	case *mobulav1.Command_DeleteLineage:
 		return s.deleteLineage(k.DeleteLineage)
+	case *mobulav1.Command_CreateGroup:
+		return s.createGroup(k.CreateGroup)
+	case *mobulav1.Command_UpdateGroup:
+		return s.updateGroup(k.UpdateGroup)
+	case *mobulav1.Command_AnswerGroup:
+		return s.answerGroup(k.AnswerGroup)
+	case *mobulav1.Command_KeepGroup:
+		return s.keepGroup(k.KeepGroup)
+	case *mobulav1.Command_RemoveGroup:
+		return s.removeGroup(k.RemoveGroup)
 	case *mobulav1.Command_AckEffects:
 		return s.ackEffects(k.AckEffects)
 	case *mobulav1.Command_SetLimits:

@@ -22,6 +22,13 @@ type indexes struct {
 	deadActors       tree[struct{}] // revision of the end, actor
 	keyBytes         uint64
 	lineageBytes     uint64
+
+	groupsByJob       tree[struct{}] // job, live group that is not detached
+	groupsByNode      tree[struct{}] // node epoch, group that it manages or hosts
+	unmanagedGroups   tree[struct{}] // live group
+	removedGroups     tree[struct{}] // revision of the removal, group
+	liveGroupBytes    int
+	removedGroupBytes int
 }
 
 // lineageOverhead is what a lineage record costs beside its spec, roughly: ids, tree and index entries.
@@ -174,6 +181,8 @@ func (s *State) store(record *mobulav1.Record) {
 		s.setKey(k.Key)
 	case *mobulav1.Record_Lineage:
 		s.setLineage(k.Lineage)
+	case *mobulav1.Record_Group:
+		s.setGroup(k.Group)
 	}
 }
 
@@ -201,6 +210,8 @@ func KeyOf(record *mobulav1.Record) *mobulav1.RecordKey {
 		return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: k.Key.GetNamespace(), Name: k.Key.GetKey()}
 	case *mobulav1.Record_Lineage:
 		return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_LINEAGE, Id: k.Lineage.GetTaskId()}
+	case *mobulav1.Record_Group:
+		return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: k.Group.GetGroupId()}
 	default:
 		return &mobulav1.RecordKey{}
 	}
@@ -258,7 +269,7 @@ func checkKey(k *mobulav1.RecordKey) error {
 func checkFields(k *mobulav1.RecordKey) error {
 	byID, byName := true, false
 	switch k.GetTable() {
-	case mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS, mobulav1.Table_TABLE_LINEAGE:
+	case mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS, mobulav1.Table_TABLE_LINEAGE, mobulav1.Table_TABLE_GROUPS:
 	case mobulav1.Table_TABLE_FUNCTIONS:
 		byName = true
 	case mobulav1.Table_TABLE_NAMES, mobulav1.Table_TABLE_KEYS:

@@ -85,6 +85,17 @@ func validateCommand(c *mobulav1.Command) error {
 		return validatePutLineage(k.PutLineage)
 	case *mobulav1.Command_DeleteLineage:
 		return validateDeleteLineage(k.DeleteLineage)
+	case *mobulav1.Command_CreateGroup:
+		return validateCreateGroup(k.CreateGroup)
+	case *mobulav1.Command_UpdateGroup:
+		return validateUpdateGroup(k.UpdateGroup)
+	case *mobulav1.Command_AnswerGroup:
+		m := k.AnswerGroup
+		return first(checkID("group_id", m.GetGroupId()), checkEpoch(m.GetNode()), checkMessage("refusal", m.GetRefusal()))
+	case *mobulav1.Command_KeepGroup:
+		return checkID("keep_group", k.KeepGroup)
+	case *mobulav1.Command_RemoveGroup:
+		return checkID("remove_group", k.RemoveGroup)
 	case *mobulav1.Command_AckEffects:
 		return checkEpoch(k.AckEffects.GetNode())
 	case *mobulav1.Command_SetLimits:

@@ -27,7 +27,7 @@ func (s *State) View() *View {
 		shard: s.shard, slots: s.slots, revision: s.revision, lastEffect: s.lastEffect, batches: s.batches,
 		limits: s.limits, sweeping: s.sweeping, sharding: s.sharding,
 		nodes: s.nodes.clone(), jobs: s.jobs.clone(), actors: s.actors.clone(), names: s.names.clone(),
-		functions: s.functions.clone(), keys: s.keys.clone(), lineage: s.lineage.clone(),
+		functions: s.functions.clone(), keys: s.keys.clone(), lineage: s.lineage.clone(), groups: s.groups.clone(), groupNames: s.groupNames.clone(),
 		clients: s.clients.clone(), results: s.results.clone(), outbox: s.outbox.clone(), journal: s.journal.clone(),
 	}}
 	return v
@@ -48,7 +48,7 @@ func (v *View) Limits() *mobulav1.StateLimits { return v.limits }
 // Counts returns the number of records of each table, in the order of mobulav1.Table from TABLE_NODES.
 func (v *View) Counts() []uint64 {
 	var counts []uint64
-	for _, n := range []int{v.nodes.len(), v.jobs.len(), v.actors.len(), v.names.len(), v.functions.len(), v.keys.len(), v.lineage.len()} {
+	for _, n := range []int{v.nodes.len(), v.jobs.len(), v.actors.len(), v.names.len(), v.functions.len(), v.keys.len(), v.lineage.len(), v.groups.len()} {
 		counts = append(counts, uint64(n))
 	}
 	return counts
@@ -56,6 +56,13 @@ func (v *View) Counts() []uint64 {
 
 // Get returns the record with the given key, one without a kind if there is none, or an InvalidError.
 func (v *View) Get(key *mobulav1.RecordKey) (*mobulav1.Record, error) {
+	if key.GetTable() == mobulav1.Table_TABLE_GROUPS && len(key.GetId()) == 0 && key.GetName() != "" {
+		id, named := v.groupNames.get(pair(key.GetNamespace(), key.GetName()))
+		if !named {
+			return &mobulav1.Record{}, nil
+		}
+		key = &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: []byte(id)}
+	}
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
@@ -159,6 +166,10 @@ func (v *View) scan(table mobulav1.Table, from string) iter.Seq2[string, *mobula
 		return wrap(&v.lineage, from, func(r *mobulav1.LineageRecord) *mobulav1.Record {
 			return &mobulav1.Record{Kind: &mobulav1.Record_Lineage{Lineage: r}}
 		})
+	case mobulav1.Table_TABLE_GROUPS:
+		return wrap(&v.groups, from, func(r *mobulav1.GroupRecord) *mobulav1.Record {
+			return &mobulav1.Record{Kind: &mobulav1.Record_Group{Group: r}}
+		})
 	default:
 		return func(func(string, *mobulav1.Record) bool) {}
 	}
@@ -206,6 +217,8 @@ func wanted(record *mobulav1.Record, req *mobulav1.ListRecordsRequest) bool {
 		live, job = k.Job.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING, string(k.Job.GetJobId())
 	case *mobulav1.Record_Actor:
 		live, job = k.Actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD, string(k.Actor.GetJobId())
+	case *mobulav1.Record_Group:
+		live, job = !k.Group.GetRemoved(), string(k.Group.GetJobId())
 	}
 	return (live || !req.GetLiveOnly()) && (len(req.GetJobId()) == 0 || job == string(req.GetJobId()))
 }

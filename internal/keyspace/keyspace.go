@@ -11,11 +11,11 @@ const (
 	DurableActors = "mobula.dev/detached"
 	// Snapshots has the archives of the directories that durable actors need, and their large code.
 	Snapshots = "mobula.dev/detached-snapshots"
-	// DetachedGroups has the record of each detached placement group, a mobulav1.DetachedGroup, under the group's id.
+	// DetachedGroups is where version 0.2.0 and earlier have kept detached placement groups. The control plane converts its keys into records.
 	DetachedGroups = "mobula.dev/detached-groups"
 	// Fences has the requests to stop the actors of a lost link.
 	Fences = "mobula.dev/fences"
-	// GroupNames has the owner and the id of each named placement group, under a hash of the name and its namespace.
+	// GroupNames is where version 0.2.0 and earlier have kept the names of placement groups. The control plane deletes its keys.
 	GroupNames = "mobula.dev/groups"
 	// JoinTokens has the tokens with which machines join the cluster.
 	JoinTokens = "mobula.dev/join-tokens"

@@ -1,9 +1,10 @@
-// Package bundleplan decides how the owner of a placement group gets the group's bundles reserved on several nodes.
+// Package bundleplan decides how the manager of a placement group gets the group's bundles reserved on several nodes.
 //
 // An attempt has two steps. First the control plane chooses a node for each bundle that has none. Then each of those nodes reserves its
 // bundles. If one node fails, all nodes of the attempt free their bundles and another attempt follows, so two groups cannot deadlock.
+// Once all nodes have succeeded, the bundles are ready. If some are lost later, their attempts may also choose the nodes of the ready ones.
 //
-// If the chosen nodes are busy with tasks of other jobs, the attempt waits there for its turn. Meanwhile the owner keeps asking for nodes
+// If the chosen nodes are busy with tasks of other jobs, the attempt waits there for its turn. Meanwhile the manager keeps asking for nodes
 // with free resources, and moves the waiting bundles to them. The bundles that are already reserved stay unused during the wait, so the
 // wait has a limit. After a wait has reached its limit, no attempt waits for a quarter of that time, and the next limit is twice as long.
 //
@@ -34,11 +35,11 @@ type EffectKind uint8
 const (
 	// Ask: after Ns, send the Question with the Ticket to the control plane, and then call Answered.
 	Ask EffectKind = iota + 1
-	// Reserve: ask Node to reserve its bundles, and then call Reserved with the Ticket. The node may wait up to Ns for running tasks.
+	// Reserve: ask Node to reserve its bundles that are not ready, and then call Reserved with the Ticket. The node may wait up to Ns for running tasks.
 	Reserve
-	// Release: tell Node to free its bundles, or to stop waiting for them.
+	// Release: tell Node to free its bundles that are not ready, or to stop waiting for them.
 	Release
-	// Changed: the nodes on which the group's work may run have changed.
+	// Changed: other bundles are ready than before.
 	Changed
 )
 
@@ -50,9 +51,10 @@ type Effect struct {
 	Ns     int64
 }
 
-// Plan is the owner's record of where the bundles of one group are.
+// Plan is the manager's record of where the bundles of one group are.
 type Plan struct {
 	nodes   []id.Node       // the node of each bundle; zero if it has none
+	ready   []bool          // for each bundle: an attempt has succeeded in reserving it
 	attempt []id.Node       // the nodes of the current attempt
 	awaited map[id.Node]int // the tickets of the nodes in attempt that have not answered
 	failed  id.Node         // the node that has failed the last attempt, or zero
@@ -65,8 +67,6 @@ type Plan struct {
 	waitEnds  int64 // when the current attempt reaches that limit; 0 if it does not wait
 	waitAgain int64 // no attempt waits before this time
 
-	adopting bool // the current attempt takes over the bundles that a previous owner has reserved
-	usable   bool
 }
 
 // New returns the plan of a new group, and its first effects.
@@ -76,40 +76,39 @@ func New(bundles int) (*Plan, []Effect) {
 	return p, effects
 }
 
-// Adopt returns the plan of a group whose previous owner had its bundles on nodes. Those nodes are asked to keep them, except for the node
-// confirmed, which may be zero. The bundles of a node that fails are placed again.
-func Adopt(nodes []id.Node, confirmed id.Node) (*Plan, []Effect) {
+// NewAt is like New, but its first attempt puts all bundles on one node without a question.
+func NewAt(node id.Node, bundles int) (*Plan, []Effect) {
+	p := newPlan(slices.Repeat([]id.Node{node}, bundles))
+	effects := p.reserve(nil, node, 0)
+	return p, effects
+}
+
+// Adopt returns the plan of a group whose previous manager has left its bundles reserved on nodes. The bundles with a zero node are placed again.
+func Adopt(nodes []id.Node) (*Plan, []Effect) {
 	p := newPlan(nodes)
-	p.adopting = true
-	var effects []Effect
-	for _, node := range nodes {
-		if node != (id.Node{}) && node != confirmed {
-			effects = p.reserve(effects, node, 0)
-		}
-	}
-	effects = p.advance(effects)
+	effects := p.advance(nil)
 	return p, effects
 }
 
 func newPlan(nodes []id.Node) *Plan {
-	return &Plan{nodes: nodes, awaited: make(map[id.Node]int), pauseNs: pauseNs, waitNs: firstWaitNs}
+	return &Plan{nodes: nodes, ready: make([]bool, len(nodes)), awaited: make(map[id.Node]int), pauseNs: pauseNs, waitNs: firstWaitNs}
 }
 
 // Nodes returns the node of each bundle, or zero for a bundle without one. The caller must not change the slice.
 func (p *Plan) Nodes() []id.Node { return p.nodes }
 
-// Usable reports whether work may run in the group, because all bundles have been reserved at least once.
-func (p *Plan) Usable() bool { return p.usable }
-
 // Complete reports whether all bundles are reserved now.
 func (p *Plan) Complete() bool {
-	return p.usable && len(p.attempt) == 0 && !slices.Contains(p.nodes, id.Node{})
+	return len(p.attempt) == 0 && !slices.Contains(p.nodes, id.Node{})
 }
+
+// Ready reports whether work may run in a bundle.
+func (p *Plan) Ready(bundle int) bool { return p.ready[bundle] }
 
 // Waits reports whether the current attempt waits for running tasks.
 func (p *Plan) Waits() bool { return p.waitEnds != 0 }
 
-// Tentative reports whether a node belongs to the current attempt, so that it lacks its bundles or may still have to free them.
+// Tentative reports whether a node belongs to the current attempt, so that it lacks some of its bundles or may still have to free them.
 func (p *Plan) Tentative(node id.Node) bool { return slices.Contains(p.attempt, node) }
 
 // Ticket returns the ticket of the request that a node has not answered yet, or 0.
@@ -118,7 +117,7 @@ func (p *Plan) Ticket(node id.Node) int { return p.awaited[node] }
 // Settled reports whether a bundle has a node, and does not wait for running tasks there.
 func (p *Plan) Settled(bundle int) bool {
 	node := p.nodes[bundle]
-	return node != id.Node{} && (p.waitEnds == 0 || p.awaited[node] == 0)
+	return p.ready[bundle] || node != id.Node{} && (p.waitEnds == 0 || p.awaited[node] == 0)
 }
 
 // Question is a request for nodes.
@@ -140,10 +139,8 @@ func (p *Plan) Question(now int64) Question {
 	if p.failed != (id.Node{}) {
 		q.Avoid = append(q.Avoid, p.failed)
 	}
+	q.Avoid = append(q.Avoid, p.attempt...) // A node has one request at a time.
 	for i, node := range p.nodes {
-		if node != (id.Node{}) { // A node that has bundles of the group cannot get more.
-			q.Avoid = append(q.Avoid, node)
-		}
 		if p.Settled(i) {
 			q.Taken = append(q.Taken, node)
 		} else {
@@ -189,37 +186,29 @@ func (p *Plan) Reserved(node id.Node, ticket int, ok bool, now int64) []Effect {
 		return nil
 	}
 	if !ok {
-		return p.Lost(node, now)
+		return p.Failed(node, now)
 	}
 	delete(p.awaited, node)
 	return p.advance(nil)
 }
 
-// Lost records that a node does not have its bundles.
-func (p *Plan) Lost(node id.Node, now int64) []Effect {
-	switch {
-	case !slices.Contains(p.nodes, node):
+// Failed records that a node of the current attempt has refused its bundles, or has died.
+func (p *Plan) Failed(node id.Node, now int64) []Effect {
+	if !p.Tentative(node) {
 		return nil
-	case p.adopting:
-		return p.advance(p.release(nil, node))
-	case p.Tentative(node):
-		return p.retry(node, now)
-	case len(p.attempt) > 0:
-		return p.advance(append(p.release(nil, node), Effect{Kind: Changed}))
-	default:
-		return p.advance(p.release(nil, node))
 	}
+	return p.retry(node, now)
 }
 
-// Remove frees all bundles. Later events have no effects.
-func (p *Plan) Remove() (effects []Effect) {
-	p.question = 0
-	for _, node := range p.nodes {
-		if node != (id.Node{}) {
-			effects = p.release(effects, node)
-		}
+// Lost records that the node of some ready bundles has died.
+func (p *Plan) Lost(bundles []uint32) []Effect {
+	for _, i := range bundles {
+		p.nodes[i], p.ready[i] = id.Node{}, false
 	}
-	return effects
+	if len(p.attempt) == 0 {
+		return p.advance(nil)
+	}
+	return p.advance([]Effect{{Kind: Changed}})
 }
 
 // advance finishes the attempt if all of its nodes have answered, and asks for the nodes that are still needed.
@@ -231,8 +220,10 @@ func (p *Plan) advance(effects []Effect) []Effect {
 	default:
 		return effects
 	}
-	p.attempt, p.adopting, p.waitEnds, p.question = nil, false, 0, 0
-	p.usable = p.usable || slices.ContainsFunc(p.nodes, func(node id.Node) bool { return node != id.Node{} })
+	p.attempt, p.waitEnds, p.question = nil, 0, 0
+	for i, node := range p.nodes {
+		p.ready[i] = node != id.Node{}
+	}
 	effects = append(effects, Effect{Kind: Changed})
 	if p.Complete() {
 		return effects
@@ -270,12 +261,12 @@ func (p *Plan) reserve(effects []Effect, node id.Node, waitNs int64) []Effect {
 	return append(effects, Effect{Kind: Reserve, Node: node, Ticket: p.tickets, Ns: waitNs})
 }
 
-// release takes a node out of the plan.
+// release takes a node out of the attempt.
 func (p *Plan) release(effects []Effect, node id.Node) []Effect {
 	delete(p.awaited, node)
 	p.attempt = slices.DeleteFunc(p.attempt, func(other id.Node) bool { return other == node })
 	for i := range p.nodes {
-		if p.nodes[i] == node {
+		if p.nodes[i] == node && !p.ready[i] {
 			p.nodes[i] = id.Node{}
 		}
 	}

@@ -15,8 +15,9 @@ type world struct {
 	plan      *Plan
 	now       int64
 	requests  []Effect
-	held      map[id.Node]*holding
-	announced bool // the plan was complete at the last Changed
+	held      map[id.Node]*holding // the requests of the current attempt
+	kept      map[int]id.Node      // the ready bundles
+	announced bool                 // the plan was complete at the last Changed
 }
 
 // holding is what one node has been asked to reserve.
@@ -28,7 +29,7 @@ type holding struct {
 
 func (w *world) bundlesAt(node id.Node) (bundles []int) {
 	for i, at := range w.plan.Nodes() {
-		if at == node {
+		if _, kept := w.kept[i]; at == node && !kept {
 			bundles = append(bundles, i)
 		}
 	}
@@ -49,18 +50,31 @@ func (w *world) apply(effects []Effect) {
 			delete(w.held, e.Node)
 		case Changed:
 			w.announced = w.plan.Complete()
+			for node, h := range w.held {
+				if !w.plan.Tentative(node) && h.reserved {
+					delete(w.held, node)
+					for _, i := range h.bundles {
+						w.kept[i] = node
+					}
+				}
+			}
 		}
 	}
 	w.check()
 }
 
 func (w *world) check() {
-	reserved, asked := 0, len(w.bundlesAt(id.Node{}))
+	reserved, asked := len(w.kept), len(w.kept)+len(w.bundlesAt(id.Node{}))
+	for i, node := range w.plan.Nodes() {
+		if at, kept := w.kept[i]; kept != w.plan.Ready(i) || kept && at != node {
+			w.t.Fatalf("bundle %d is kept on %v, but the plan says %v, ready: %t", i, at, node, w.plan.Ready(i))
+		}
+	}
 	for node, h := range w.held {
 		if !slices.Equal(h.bundles, w.bundlesAt(node)) {
 			w.t.Fatalf("node %v has the bundles %v, but the plan says %v", node, h.bundles, w.bundlesAt(node))
 		}
-		if !w.plan.Tentative(node) && (!h.reserved || !w.plan.Usable()) {
+		if !w.plan.Tentative(node) {
 			w.t.Fatalf("node %v keeps bundles outside an attempt, although they cannot be used", node)
 		}
 		if asked += len(h.bundles); h.reserved {
@@ -69,6 +83,21 @@ func (w *world) check() {
 	}
 	if all := len(w.plan.Nodes()); asked != all || w.plan.Complete() != (reserved == all) {
 		w.t.Fatalf("%d of %d bundles are reserved, and %d are accounted for; complete: %t", reserved, all, asked, w.plan.Complete())
+	}
+}
+
+// lose lets a node die.
+func (w *world) lose(node id.Node) {
+	w.apply(w.plan.Failed(node, w.now))
+	var bundles []uint32
+	for i, at := range w.kept {
+		if at == node {
+			bundles = append(bundles, uint32(i))
+			delete(w.kept, i)
+		}
+	}
+	if len(bundles) > 0 {
+		w.apply(w.plan.Lost(bundles))
 	}
 }
 
@@ -98,14 +127,23 @@ func TestAPlanAgreesWithItsNodesAndCompletes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		previous := rapid.SliceOfN(rapid.SampledFrom([]id.Node{{}, {1}, {2}}), 1, 4).Draw(t, "previous")
 		plan, effects := New(len(previous))
-		if rapid.Bool().Draw(t, "adopted") {
-			plan, effects = Adopt(previous, id.Node{})
+		w := &world{t: t, now: 1, kept: make(map[int]id.Node), held: make(map[id.Node]*holding)}
+		switch rapid.SampledFrom([]string{"new", "here", "adopted"}).Draw(t, "start") {
+		case "here":
+			plan, effects = NewAt(id.Node{1}, len(previous))
+		case "adopted":
+			plan, effects = Adopt(previous)
+			for i, node := range previous {
+				if node != (id.Node{}) {
+					w.kept[i] = node
+				}
+			}
 		}
-		w := &world{t: t, plan: plan, now: 1, held: make(map[id.Node]*holding)}
+		w.plan = plan
 		w.apply(effects)
 		for range 60 {
 			if len(w.requests) == 0 || rapid.IntRange(0, 5).Draw(t, "event") == 5 {
-				w.apply(plan.Lost(id.Node{rapid.ByteRange(1, 6).Draw(t, "lost")}, w.now))
+				w.lose(id.Node{rapid.ByteRange(1, 6).Draw(t, "lost")})
 			} else {
 				w.answer(rapid.IntRange(0, len(w.requests)-1).Draw(t, "request"), rapid.IntRange(0, 3).Draw(t, "outcome") < 3)
 			}
@@ -113,14 +151,10 @@ func TestAPlanAgreesWithItsNodesAndCompletes(t *testing.T) {
 				t.Fatal("the group's state has changed without the effect Changed")
 			}
 		}
-		removed := rapid.Bool().Draw(t, "removed")
-		if removed {
-			w.apply(plan.Remove())
-		}
 		for len(w.requests) > 0 {
 			w.answer(0, true)
 		}
-		if removed && len(w.held) > 0 || !removed && !plan.Complete() {
+		if !plan.Complete() {
 			t.Fatalf("in the end, %d nodes have bundles; complete: %t", len(w.held), plan.Complete())
 		}
 	})

@@ -21,6 +21,10 @@ func shortenTexts(c *mobulav1.Command) {
 		shortenCause(k.FinishJob.GetCause())
 	case *mobulav1.Command_MarkActorDead:
 		shortenCause(k.MarkActorDead.GetCause())
+	case *mobulav1.Command_UpdateGroup:
+		k.UpdateGroup.Reason = shorten(k.UpdateGroup.GetReason(), messageMax)
+	case *mobulav1.Command_AnswerGroup:
+		k.AnswerGroup.Refusal = shorten(k.AnswerGroup.GetRefusal(), messageMax)
 	}
 }
 

@@ -85,6 +85,14 @@ func (p *Pool) assign(c Column, unassigned map[Share]Devices) {
 	}
 }
 
+// Take moves some bundles of another pool with as many bundles into this one. Both must have been opened, and nothing may use these bundles in
+// either. The slices that Bundle has returned show the change. Total does not.
+func (p *Pool) Take(from *Pool, bundles []uint32) {
+	for _, i := range bundles {
+		p.bundles[i], p.devices[i] = from.bundles[i], from.devices[i]
+	}
+}
+
 // DevicesFrom returns the devices of one bundle and all later ones. The pool must have been opened.
 func (p *Pool) DevicesFrom(bundle int) Devices { return slices.Concat(p.devices[bundle:]...) }
 

@@ -104,7 +104,7 @@ func (s *Scheduler) reportBlocked(now int64) {
 				continue
 			}
 			switch {
-			case c.blockedReported || c.spec.Pool != nil || s.fitsAfterTasks(c):
+			case c.blockedReported || c.spec.Pool != nil && !c.spec.Forwarded || s.fitsAfterTasks(c):
 			case c.spec.Forwarded:
 				s.emit(Effect{Kind: BlockedByReservations, Task: c.queue.first, Class: c})
 			default:

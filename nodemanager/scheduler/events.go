@@ -147,7 +147,7 @@ func (s *Scheduler) becomeActor(l *Lane, now int64) {
 func (l *Lane) reportDisplaced(s *Scheduler) {
 	for j := s.ring.first; j != nil && !l.shape.Empty(); j = j.ringLinks.next {
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
-			if c.spec.Actor && c.spec.Forwarded && c.spec.Pool == nil && c.overlaps(l.class) && !s.fitsAfterTasks(c) {
+			if c.spec.Actor && c.spec.Forwarded && c.overlaps(l.class) && !s.fitsAfterTasks(c) {
 				s.emit(Effect{Kind: BlockedByReservations, Task: c.queue.first, Class: c})
 			}
 		}

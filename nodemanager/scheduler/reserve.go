@@ -123,10 +123,13 @@ func (s *Scheduler) fitsAfterTasks(c *Class) bool {
 	shape := c.spec.Shape
 	for i := range shape.Len() {
 		column, amount := shape.At(i)
-		free := s.ledger.Free(column)
+		free := c.ledgers[0].Free(column)
+		for _, ledger := range c.ledgers[1:] {
+			free = max(free, ledger.Free(column))
+		}
 		for _, j := range s.jobs {
 			for _, o := range j.ordered {
-				if !o.spec.Actor && o.spec.Pool == nil {
+				if !o.spec.Actor && o.spec.Pool == c.spec.Pool {
 					free += int64(o.running) * o.spec.Shape.Need(column)
 				}
 			}

@@ -72,7 +72,7 @@ func (a *actor) ownerMayRestart() bool {
 func (a *actor) lostItsOwner(death *mobulav1.ErrorValue) bool {
 	l, kind := a.creation.from.link, death.GetKind()
 	return l != nil && l.session == nil && !l.saidGoodbye && a.MayRestart() && (kind == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
-		kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST || a.tmpl.group != nil && a.tmpl.group.removed)
+		kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST)
 }
 
 // disown leaves an actor's record to its owner, which has replaced the actor or recorded its death. This node no longer lists the actor.
@@ -92,6 +92,7 @@ func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult
 		Detached: a.detached(), OutlivesDriver: a.OutlivesDriver(),
 	}
 	ab.jobs.recordRemoteStart(a.job)
+	a.keepGroup(ab.shared, ab.recorder)
 	if a.name != "" {
 		m.Name, m.Namespace, m.GetIfExists = a.name, a.namespace, o.GetGetIfExists()
 	}
@@ -105,6 +106,7 @@ func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult
 
 // recordAlive records the node and the worker in which an actor runs.
 func (ab *actorTable) recordAlive(a *actor) {
+	a.keepGroup(ab.shared, ab.recorder) // The group may have had no record yet when the actor was created.
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
 		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
 	}}}

@@ -4,12 +4,11 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
 // sortedIDs returns the keys of m in order, so that behaviour does not depend on the map's order.
-func sortedIDs[K id.Actor | id.Job | id.Worker, V any](m map[K]V) []K {
+func sortedIDs[K ~[16]byte, V any](m map[K]V) []K {
 	keys := make([]K, 0, len(m))
 	for k := range m {
 		keys = append(keys, k)

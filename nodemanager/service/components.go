@@ -209,13 +209,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		queries:   n.queries,
 		peers:     n.peers,
 	}
-	n.groupSearch = &groupSearch{
-		shared: n.shared,
-		loop:   n.loop,
-		jobs:   n.jobs,
-		fanout: n.fanout,
-		peers:  n.peers,
-	}
 	n.locations = &locationTracker{
 		shared:    n.shared,
 		loop:      n.loop,
@@ -304,25 +297,20 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 	n.groups = &placementGroups{
 		shared:    n.shared,
 		loop:      n.loop,
-		recorder:  n.recorder,
 		status:    n.status,
 		jobs:      n.jobs,
-		queries:   n.queries,
 		tasks:     n.tasks,
 		actors:    n.actors,
-		peers:     n.peers,
 		spillback: n.spillback,
-		search:    n.groupSearch,
 		byID:      make(map[[16]byte]*placementGroup),
+		shares:    make(map[id.Job]*groupShare),
 	}
-	n.detachedGroups = &detachedGroups{
-		shared:    n.shared,
-		loop:      n.loop,
-		recorder:  n.recorder,
-		jobs:      n.jobs,
-		spillback: n.spillback,
-		groups:    n.groups,
-		records:   make(map[[16]byte]*mobulav1.DetachedGroup),
+	n.groupPlanner = &groupPlanner{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		jobs:     n.jobs,
+		groups:   n.groups,
 	}
 	n.orphans = &orphanage{
 		router:    n.router,
@@ -342,12 +330,27 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		orphans: n.orphans,
 	}
 	n.orphanedGroups = &orphanedGroups{
-		shared: n.shared,
-		loop:   n.loop,
-		tasks:  n.tasks,
-		actors: n.actors,
-		peers:  n.peers,
-		groups: n.groups,
+		shared:  n.shared,
+		loop:    n.loop,
+		tasks:   n.tasks,
+		actors:  n.actors,
+		peers:   n.peers,
+		groups:  n.groups,
+		jobs:    n.jobs,
+		planner: n.groupPlanner,
+	}
+	n.groupDirectory = &groupDirectory{
+		shared:     n.shared,
+		loop:       n.loop,
+		recorder:   n.recorder,
+		jobs:       n.jobs,
+		queries:    n.queries,
+		spillback:  n.spillback,
+		groups:     n.groups,
+		planner:    n.groupPlanner,
+		orphans:    n.orphanedGroups,
+		records:    make(map[[16]byte]*mobulav1.GroupRecord),
+		nodeLabels: make(map[id.Node]map[string]string),
 	}
 	n.reclaimer = &reclaimer{
 		shared: n.shared,
@@ -470,7 +473,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		loop:           n.loop,
 		overflow:       n.overflow,
 		recorder:       n.recorder,
-		detachedGroups: n.detachedGroups,
+		groups:         n.groupDirectory,
 		files:          n.durableFiles,
 		code:           n.durableCode,
 		jobs:           n.jobs,
@@ -486,7 +489,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		follower: n.follower,
 		actors:   n.actors,
 		peers:    n.peers,
-		groups:   n.groups,
 	}
 	n.watcher = &nodeWatcher{
 		shared:  n.shared,
@@ -494,6 +496,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		jobs:    n.jobs,
 		peers:   n.peers,
 		durable: n.durable,
+		groups:  n.groupDirectory,
 	}
 	n.cycles = &cycleFinder{
 		shared:         n.shared,
@@ -540,7 +543,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		loop:   n.loop,
 		jobs:   n.jobs,
 		actors: n.actors,
-		groups: n.groups,
+		groups: n.groupDirectory,
 	}
 	n.drainer = &drainer{
 		shared:   n.shared,
@@ -681,8 +684,7 @@ func (n *Node) wireUpward() {
 	n.remote.spillback = n.spillback
 	n.remote.lineageRecords = n.lineageRecords
 	n.spillback.drainer = n.drainer
-	n.groups.endJob = n.endJob
-	n.groups.detached = n.detachedGroups
+	n.groups.directory = n.groupDirectory
 	n.ownerTransfers.reborrower = n.reborrower
 	n.dispatcher.explainer = n.explainer
 	n.sessions.applyEffects = n.applyEffects

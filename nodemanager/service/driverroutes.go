@@ -14,7 +14,7 @@ import (
 // driverDialPauseMax is the longest pause between two attempts to reach the node of a running driver.
 const driverDialPauseMax = 4 * time.Second
 
-// driverRoutes keeps a route from a remote job to its driver, for output, warnings, code and lookups of placement groups.
+// driverRoutes keeps a route from a remote job to its driver, for output, warnings and code.
 //
 // That route is the driver link. At first it is the link that has brought the job to this node, which may lead to an intermediate node. When
 // it closes, this node connects to the driver's node, for as long as the driver runs. The job does not depend on the route: jobFollower ends it.
@@ -27,7 +27,6 @@ type driverRoutes struct {
 	follower *jobFollower
 	actors   *actorTable
 	peers    *peerLinks
-	groups   *placementGroups
 }
 
 // onLinkClosed is called when a job's driver link has closed. cause is the error for the work that the peer owned.
@@ -80,12 +79,10 @@ func (dr *driverRoutes) needsRoute(j *job) bool {
 		l.session.inheritLogs(j.driver)
 	}
 	j.replaceDriverLink(l)
-	dr.groups.reportAllToDriverNode(j)
 	return false
 }
 
-// stopWorkOf stops the tasks and actors that the peer of a closed link owned on this node, and frees the bundles that it reserved. Detached
-// actors and groups are not affected.
+// stopWorkOf stops the tasks and actors that the peer of a closed link owned on this node. Detached actors are not affected.
 func (dr *driverRoutes) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValue) {
 	actors := slices.DeleteFunc(dr.actors.ofJob(j), func(a *lifecycle.Actor) bool { return actorOf(a).creation.from.link != lost })
 	var tasks []*lifecycle.Task
@@ -96,7 +93,6 @@ func (dr *driverRoutes) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValu
 	}
 	dr.lifecycle.OwnerGone(actors, tasks, cause, dr.loop.now())
 	dr.loop.applyLifecycleEffects()
-	dr.groups.removeReservedFor(lost)
 }
 
 // linkToDriver returns the driver link while the driver runs on another node, and otherwise nil. The node of a driver that has exited may be gone.

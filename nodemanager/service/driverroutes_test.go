@@ -130,30 +130,12 @@ func TestWorkOfTheLostNodeStopsThoughTheJobGoesOn(t *testing.T) {
 	host := r.third.worker()
 	host.done(host.executes(actor), "made")
 	host.executes(r.outer.submit(r.outer.template(aMethod), on(actor))) // The call keeps the actor referenced.
-	var bundle *placementGroup
-	r.third.locked(func(n *Node) {
-		for _, j := range n.jobs.byID {
-			q := &mobulav1.CreatePlacementGroup{
-				PlacementGroupId: make([]byte, 16), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
-				Bundles: []*mobulav1.Bundle{{Resources: map[string]int64{"third": unit}}},
-			}
-			if e := n.groups.create(j.driverLink.session, q); e != nil {
-				t.Error(e)
-			}
-			bundle = n.groups.byID[[16]byte{}]
-		}
-	})
 
 	r.loseMiddle((*world).cut)
 	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
 		t.Errorf("the nested task is not cancelled: %v", got)
 	}
 	expect[*mobulav1.ActorGone](host)
-	r.third.locked(func(*Node) {
-		if !bundle.removed {
-			t.Error("the bundle of the lost node is still reserved")
-		}
-	})
 	r.driver.goodbye()
 	r.third.quiescent()
 }

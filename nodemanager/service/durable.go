@@ -48,7 +48,7 @@ type durableActors struct {
 	actors         *actorTable
 	peers          *peerLinks
 	spillback      *spillback
-	detachedGroups *detachedGroups
+	groups         *groupDirectory
 	ownerTransfers *ownerTransfers
 	files          *durableFiles
 	code           *durableCode
@@ -320,7 +320,7 @@ func (da *durableActors) prepareDrain(ctx context.Context) {
 		if err != nil || o.incomplete || !da.files.hasSnapshots(ctx, o.environment()) {
 			continue
 		}
-		if gone, err := da.detachedGroups.isGone(ctx, o.group()); gone || err != nil {
+		if gone, err := da.groups.isGone(ctx, o.group()); gone || err != nil {
 			continue
 		}
 		if o.hello.GetSendsExecutable() {
@@ -330,11 +330,11 @@ func (da *durableActors) prepareDrain(ctx context.Context) {
 	}
 }
 
-// flush waits until the control plane has what it needs to restart this node's durable actors and detached groups, and knows which ones
+// flush waits until the control plane has what it needs to restart this node's durable actors and placement groups, and knows which ones
 // were removed. It is called while the node closes.
 func (da *durableActors) flush() {
 	needed := false
-	da.loop.locked(func() { needed = (da.used || da.detachedGroups.wasUsed()) && da.recorder.Available() })
+	da.loop.locked(func() { needed = (da.used || da.groups.wasUsed()) && da.recorder.Available() })
 	if !needed {
 		return
 	}

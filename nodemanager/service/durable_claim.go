@@ -81,7 +81,7 @@ func (o *ownerlessActor) spareRestarts(count uint32) {
 	o.submit = appendToSpec(o.submit, &mobulav1.Submit{Spared: count})
 }
 
-// claimAllOwnerless claims the detached groups and the durable actors that have lost their node. It tries again until the control plane
+// claimAllOwnerless claims the durable actors that have lost their node. It tries again until the control plane
 // has answered. It runs without the lock.
 func (da *durableActors) claimAllOwnerless() {
 	da.claiming.Lock()
@@ -98,7 +98,7 @@ func (da *durableActors) claimAllOwnerless() {
 func (da *durableActors) claimOnce(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout+da.cfg.ExtraLease)
 	defer cancel()
-	if err := errors.Join(da.recorder.Flush(ctx), da.detachedGroups.claimOwnerless(ctx)); err != nil { // After the flush, this node is registered.
+	if err := da.recorder.Flush(ctx); err != nil { // After the flush, this node is registered.
 		return err
 	}
 	keys, failed := keysOf(ctx, da.shared, keyspace.DurableActors, true)
@@ -123,7 +123,7 @@ func (da *durableActors) claimIfOwnerless(ctx context.Context, key *mobulav1.Key
 	}
 	groupRemoved := false
 	if why == nil {
-		if groupRemoved, err = da.detachedGroups.isGone(ctx, o.group()); err != nil {
+		if groupRemoved, err = da.groups.isGone(ctx, o.group()); err != nil {
 			return err
 		}
 	}

@@ -68,8 +68,8 @@ func (n *Node) schedulerEffects() bool {
 func (n *Node) schedulerEffect(e scheduler.Effect) {
 	switch e.Kind {
 	case scheduler.Dispatch:
-		if p, ok := e.Task.Record.(*placementGroup); ok {
-			n.groups.onPlaced(p, e.Lane)
+		if x, ok := e.Task.Record.(*reservation); ok {
+			n.groups.onPlaced(x, e.Lane)
 			return
 		}
 		t, w := taskOf(e.Task), workerOf(e.Lane.Worker())
@@ -193,6 +193,8 @@ func (n *Node) controlEffect(e *mobulav1.Effect) {
 		if j := n.jobs.get([16]byte(k.EndJob.GetJobId())); j != nil && j.driver != nil && j.driverLink == nil {
 			j.driver.conn.Fail(errors.New("the control plane ended the job"))
 		}
+	case *mobulav1.Effect_GroupAnswer:
+		n.peering.answerGroup(n.groupPlanner, k.GroupAnswer)
 	case *mobulav1.Effect_Drain:
 		n.drainer.begin(k.Drain.GetReason())
 	}

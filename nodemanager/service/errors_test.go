@@ -291,7 +291,7 @@ var aboutNoWork = []string{
 	"queryServer.answer", "badRequest", "explainer.onQuery", "actorResolver.find", "queryServer.keyValue", "Node.onQuery", "refuse", "lister.stateCall",
 	"reborrower.answer",
 	// These say why something was stopped. The lifecycle package adds the execution for each call.
-	"taskTable.cancel", "Actor.errorOf", "actorTable.aliasTo", "placementGroups.remove",
+	"taskTable.cancel", "Actor.errorOf", "actorTable.aliasTo", "placementGroups.stop",
 	// The callers of these add the execution.
 	"ObjectLost", "notStoredError", "workerTable.startError", "workerTable.startFailed", "unreadable",
 }

@@ -11,14 +11,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
-	"github.com/mobula-dev/mobula/nodemanager/recorder"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// placementGroups manages the placement groups that this node owns, and the bundles that peers have reserved on it. A placement group is a
-// set of resource bundles that are reserved together.
+// placementGroups keeps the placement groups that this node manages, hosts or submits work to. A placement group is a set of resource bundles
+// that are reserved together. On a node without peers, this is all there is to a group. In a cluster, groupDirectory follows the group's
+// record, and groupPlanner finds nodes for the bundles.
 //
 // To the scheduler, a pending group is a task that creates an actor, so the group is served in turn and does not starve. A reserved group
 // is that actor. Its worker has no process.
@@ -26,26 +27,28 @@ import (
 // Invariants:
 //   - Work runs in a group only after all of its bundles have been reserved.
 //   - A removed group has no resources, and no new work starts in it.
-//
-// The methods that take a context run without the lock, and may block.
 type placementGroups struct {
 	*shared
 	loop      *eventLoop
-	recorder  *recorder.Recorder
 	status    *nodeStatus
 	jobs      *jobTable
-	queries   *queryServer
 	tasks     *taskTable
 	actors    *actorTable
-	peers     *peerLinks
 	spillback *spillback
-	search    *groupSearch
 
-	detached groupRecords
-	endJob   func(j *job) // ends the job that holds the links of a detached multi-node group
+	directory groupRecords
 
 	byID            map[[16]byte]*placementGroup
+	shares          map[id.Job]*groupShare
 	removedDetached []*placementGroup // the removed detached groups that are still listed, the oldest first
+}
+
+// groupRecords is what a node that has peers or is persistent does in addition for its groups. groupDirectory implements it.
+type groupRecords interface {
+	onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool)
+	onRemoved(group [16]byte)
+	find(t *template, group [16]byte) (p *placementGroup, searching bool)
+	route(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) *mobulav1.ErrorValue
 }
 
 // placementEnv is the environment key of a group's worker. It differs from the key of every task.
@@ -58,51 +61,65 @@ const placementsMax, bundlesMax = 10_000, 1 << 14
 // takes 18 bytes.
 const groupBytesMax = 720 << 10
 
-// placementGroup is this node's record of a placement group.
+// placementGroup is this node's state of a placement group.
 type placementGroup struct {
-	id          [16]byte
-	job         *job // the job that created the group; a detached group may outlive it
-	info        *mobulav1.PlacementGroupInfo
-	pool        *resource.Pool  // the resources of the bundles on this node
-	sched       *scheduler.Job  // that of job, unless the group is detached and so has its own
-	task        scheduler.Task  // the request for the resources
-	lane        *scheduler.Lane // nil until the resources are reserved on this node
-	multiNode   *multiNodeGroup // nil unless this node owns the group and places it through the control plane
-	created     int64           // when this node created the record, on its clock; 0 for a group that it has adopted
-	removed     bool
-	detached    bool   // the group outlives its job
-	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
+	id       [16]byte
+	job      *job // the job that created the group, which the group may outlast; a stand-in if the group was created on another node
+	info     *mobulav1.PlacementGroupInfo
+	created  int64 // when this node created the group, on its clock; 0 if another node did
+	removed  bool
+	detached bool // the group outlives its job
 
-	outlivesDriver bool // the group may have been created by work that outlives the driver
+	outlivesDriver bool // work that outlives the driver may have created the group, or runs in it
+	createdByActor bool
 
-	// The fields below are set if a peer owns the group and has reserved some of its bundles on this node.
-	partial  bool
-	from     *link                      // the link to the owner
-	reserved func(*mobulav1.ErrorValue) // sends the reply to the owner's request; nil if no request waits
+	reservation *reservation   // the latest request for bundles on this node, until they are freed or kept
+	kept        []*reservation // the requests whose bundles are ready
+	pool        *resource.Pool // the bundles in which work runs on this node; nil if there are none
+	sched       *scheduler.Job // that of job if the group ends with the job on this node, and otherwise that of a groupShare
+
+	// The fields below are used only for a group with a record.
+	plan             *groupPlan // nil unless this node manages the group in a cluster
+	managedElsewhere bool
+	nodes            []id.Node // the node of each bundle in which work may run; zero for the other bundles
+	since            uint64    // identifies the reservation for which another manager has asked; 0 if there is none
 }
 
-// onQuery handles a query about groups. If later is true, the reply is sent later, and the caller must not send r.
-func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (later bool) {
-	if pg.cfg.Network != nil && pg.peering.queryGroups(pg, s, q, r) {
+// manage makes this node the manager of a group. plan is nil on a node without peers.
+func (p *placementGroup) manage(plan *groupPlan) { p.plan, p.managedElsewhere = plan, false }
+
+// noteRecord copies what only the record knows about a group.
+func (p *placementGroup) noteRecord(record *mobulav1.GroupRecord) {
+	if p.outlivesDriver = p.outlivesDriver || record.GetOutlivesDriver(); p.managedElsewhere {
+		p.info.Reason = record.GetReason()
+	}
+}
+
+// changeReservation notes the reservation for which the manager asks, and reports whether it is another than before.
+func (p *placementGroup) changeReservation(since uint64) (changed bool) {
+	changed, p.since = p.since != since, since
+	return changed
+}
+
+// onQuery handles a query about groups. If answered is true, the caller must not send r.
+func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool) {
+	if s.link != nil {
+		r.Error = badRequest("a node does not ask its peers about placement groups")
+		return false
+	}
+	if keepsDetached(pg.shared) && pg.directory.onQuery(s, q, r) {
 		return true
 	}
 	switch k := q.GetKind().(type) {
 	case *mobulav1.Query_CreatePlacementGroup:
-		if !pg.keepsBundles(s, k.CreatePlacementGroup) {
-			r.Error = pg.create(s, k.CreatePlacementGroup)
-		}
-		if r.Error == nil && s.link != nil {
-			pg.answerReserved(s, k.CreatePlacementGroup, r)
-			return true
+		var p *placementGroup
+		if p, r.Error = pg.add(s, k.CreatePlacementGroup); p != nil {
+			pg.reserveAll(p)
 		}
 	case *mobulav1.Query_RemovePlacementGroup:
 		if len(k.RemovePlacementGroup.GetPlacementGroupId()) != 16 {
 			r.Error = badRequest("the id of a placement group has 16 bytes")
-			return false
-		}
-		if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil && p.partial {
-			pg.dropBundles(p)
-		} else if p != nil {
+		} else if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil {
 			pg.remove(p)
 		}
 	case *mobulav1.Query_ListPlacementGroups:
@@ -111,106 +128,40 @@ func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Re
 	return false
 }
 
-// create adds a group, which stays pending until its resources are free.
-func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) *mobulav1.ErrorValue {
+// add adds a new pending group, or returns why the request is invalid. The caller must have its bundles reserved.
+func (pg *placementGroups) add(s *session, q *mobulav1.CreatePlacementGroup) (*placementGroup, *mobulav1.ErrorValue) {
 	if reason := pg.validate(s, q); reason != "" {
-		return badRequest(reason)
+		return nil, badRequest(reason)
 	}
 	sweepResources(pg.shared)
-	total, err := pg.totalShape(q.GetBundles())
-	if err != nil {
-		return badRequest(fmt.Sprintf("placement group: %v", err))
+	if _, err := pg.totalShape(q.GetBundles()); err != nil {
+		return nil, badRequest(fmt.Sprintf("placement group: %v", err))
 	}
-	p := &placementGroup{id: [16]byte(q.GetPlacementGroupId()), job: s.job, sched: s.job.sched, detached: q.GetDetached(), created: pg.loop.now()}
+	p := &placementGroup{
+		id: [16]byte(q.GetPlacementGroupId()), job: s.job, detached: q.GetDetached(), created: pg.loop.now(),
+		outlivesDriver: s.worker != nil && pg.tasks.runsForDetached(s.worker),
+	}
 	p.info = &mobulav1.PlacementGroupInfo{
 		PlacementGroupId: p.id[:], Name: q.GetName(), Strategy: q.GetStrategy(), Bundles: q.GetBundles(),
 		State: mobulav1.PlacementGroupInfo_STATE_PENDING,
 	}
-	p.partial, p.from = s.link != nil, s.link
-	p.outlivesDriver = s.worker != nil && pg.tasks.runsForDetached(s.worker)
-	pg.tasks.noteGroup(s.worker, p)
+	if p.endsWith(s.job) {
+		p.sched = s.job.sched
+	}
+	p.createdByActor = pg.tasks.noteGroup(s.worker, p)
 	pg.byID[p.id] = p
-	pg.reportToDriverNode(p)
-	pg.detached.save(p)
-	if p.detached {
-		p.sched = pg.sched.NewJob(p)
-		p.sched.SetPriority(s.job.budget.priority)
-	}
-	if pg.needsManyNodes(s, p, total) {
-		pg.placeAcrossNodes(p)
-		return nil
-	}
-	if err := pg.reserve(p, q.GetBundles()); err != nil {
-		panic("invariant: valid bundles can be reserved: " + err.Error())
-	}
-	return nil
+	return p, nil
 }
 
-// totalShape returns the sum of the resources of the bundles.
-func (pg *placementGroups) totalShape(bundles []*mobulav1.Bundle) (*resource.Shape, error) {
-	pool, err := pg.poolOf(bundles)
-	if err != nil {
-		return nil, err
-	}
-	return pg.resources.Shape(pool.Total())
-}
+// addRecorded adds a group that another node, or an earlier epoch of this one, has created.
+func (pg *placementGroups) addRecorded(p *placementGroup) { pg.byID[p.id] = p }
 
-func (pg *placementGroups) poolOf(bundles []*mobulav1.Bundle) (*resource.Pool, error) {
-	requests := make([]resource.Request, 0, len(bundles))
-	for _, b := range bundles {
-		requests = append(requests, requestOf(b.GetResources()))
-	}
-	return pg.resources.NewPool(requests)
-}
+// get returns this node's state of a group, or nil.
+func (pg *placementGroups) get(group [16]byte) *placementGroup { return pg.byID[group] }
 
-// reserve asks the scheduler to reserve bundles on this node. onPlaced is called when it has done so.
-func (pg *placementGroups) reserve(p *placementGroup, bundles []*mobulav1.Bundle) error {
-	pool, err := pg.poolOf(bundles)
-	if err != nil {
-		return err
-	}
-	shape, err := pg.resources.Shape(pool.Total())
-	if err != nil {
-		return err
-	}
-	p.pool = pool
-	spec := scheduler.Spec{Shape: shape, Kind: scheduler.Shared, Env: placementEnv, Actor: true, LocalOnly: true}
-	if p.info.GetStrategy() == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD && len(bundles) > 1 && p.multiNode == nil {
-		spec.UnmetConstraint = fmt.Sprintf("each of its %d bundles needs a node of its own, and there is one node", len(bundles))
-	}
-	spec.UnmetConstraint = cmp.Or(spec.UnmetConstraint, unmetSelector(pg.labels, bundles))
-	p.task.Record = p
-	p.task.Class = pg.sched.Class(p.sched, spec)
-	pg.sched.Submit(&p.task, 0, pg.loop.now())
-	return nil
-}
-
-// unreserve frees the bundles of a group on this node, or cancels the request for them.
-func (pg *placementGroups) unreserve(p *placementGroup) {
-	defer pg.status.signalHeartbeat()
-	if p.pool != nil {
-		p.pool.Close()
-	}
-	if p.lane != nil {
-		pg.sched.ActorGone(p.lane, pg.loop.now())
-		p.lane = nil
-	} else {
-		pg.sched.Cancel(&p.task, pg.loop.now())
-	}
-	pg.forgetClass(p)
-}
-
-// forgetClass frees the scheduler's class of a group, unless another group with the same demand has that class too.
-func (pg *placementGroups) forgetClass(p *placementGroup) {
-	if p.task.Class == nil {
-		return
-	}
-	for _, other := range pg.byID {
-		if other != p && other.task.Class == p.task.Class && (other.lane != nil || other.task.State() != scheduler.Idle) {
-			return
-		}
-	}
-	pg.sched.Forget(p.task.Class)
+// endsWith reports whether the end of a job on this node removes a group. A remote job may leave this node and continue on others.
+func (p *placementGroup) endsWith(j *job) bool {
+	return p.job == j && !p.detached && j.driverLink == nil
 }
 
 // validate returns the reason why a request for a group is invalid, or "".
@@ -248,38 +199,26 @@ func (pg *placementGroups) validate(s *session, q *mobulav1.CreatePlacementGroup
 	return validateSelectors(q.GetBundles())
 }
 
-// onPlaced is called when the scheduler has reserved a group's bundles on this node.
-func (pg *placementGroups) onPlaced(p *placementGroup, l *scheduler.Lane) {
-	defer pg.status.signalHeartbeat()
-	devices := l.Devices()
-	pg.sched.Done(&p.task, 0, pg.loop.now())
-	if p.removed {
-		pg.sched.ActorGone(l, pg.loop.now())
-		return
+// remove removes a group on this node, and through its record on all others.
+func (pg *placementGroups) remove(p *placementGroup) {
+	if !p.removed && (pg.cfg.Network != nil || pg.cfg.Persistent && p.detached) {
+		pg.directory.onRemoved(p.id)
 	}
-	p.lane = l
-	if p.multiNode != nil {
-		p.pool.Open(devices)
-		pg.onReservedAt(p, pg.id, p.multiNode.Ticket(pg.id), nil)
-		return
-	}
-	if p.reserved != nil {
-		p.reserved(nil)
-	}
-	p.info.State, p.info.Reason = mobulav1.PlacementGroupInfo_STATE_CREATED, ""
-	p.info.BundleNodes = slices.Repeat([][]byte{pg.id[:]}, len(p.info.GetBundles()))
-	p.pool.Open(devices)
-	pg.sched.Tick(pg.loop.now()) // The tasks that waited for the group can run now.
+	pg.stop(p)
 }
 
-// remove stops the tasks and actors in a group, and frees its resources and its name.
-func (pg *placementGroups) remove(p *placementGroup) {
+// discard stops and forgets a group that the control plane has not recorded.
+func (pg *placementGroups) discard(p *placementGroup) {
+	pg.stop(p)
+	delete(pg.byID, p.id)
+}
+
+// stop stops the tasks and actors that this node has in a group, and frees the group's resources on this node.
+func (pg *placementGroups) stop(p *placementGroup) {
 	if p.removed {
 		return
 	}
 	p.removed = true
-	pg.freeGroupName(p)
-	pg.detached.save(p)
 	p.info.State, p.info.Reason, p.info.BundleNodes = mobulav1.PlacementGroupInfo_STATE_REMOVED, "", nil
 	gone := groupRemovedError(p)
 	refused := proto.CloneOf(gone)
@@ -304,18 +243,12 @@ func (pg *placementGroups) remove(p *placementGroup) {
 		w := t.worker()
 		pg.tasks.stop(t, gone, w == nil || w.isolated) // A shared process may have work from outside the group.
 	}
-	if p.multiNode != nil {
-		pg.apply(p, p.multiNode.Remove())
-	} else {
-		pg.unreserve(p)
-	}
-	if p.detached {
-		pg.sched.JobGone(p.sched, pg.loop.now())
+	pg.freeBundles(p)
+	switch {
+	case p.detached && !p.managedElsewhere:
 		pg.keepRemoved(p)
-	}
-	if p.multiNode != nil && p.multiNode.job != p.job {
-		pg.endJob(p.multiNode.job)
-		pg.loop.applyLifecycleEffects()
+	case pg.jobs.get(p.job.id) != p.job: // Otherwise it is listed until its job ends.
+		delete(pg.byID, p.id)
 	}
 }
 
@@ -343,11 +276,13 @@ func (pg *placementGroups) tasksIn(p *placementGroup) []*task {
 	return tasks
 }
 
-// removeAllOf removes the groups of a job that has ended, except detached ones.
+// removeAllOf removes the groups that end with a job, and forgets the job's removed groups.
 func (pg *placementGroups) removeAllOf(j *job) {
 	for _, p := range pg.byID {
-		if p.job == j && !p.detached {
+		if p.endsWith(j) {
 			pg.remove(p)
+		}
+		if p.job == j && p.removed && !p.detached {
 			delete(pg.byID, p.id)
 		}
 	}
@@ -357,7 +292,7 @@ func (pg *placementGroups) removeAllOf(j *job) {
 func (p *placementGroup) stopsWithDriver() bool { return !p.detached && !p.outlivesDriver }
 
 // removeWithDriver removes the groups of a job whose driver has exited, while detached actors may keep the job open. A group stays if an
-// actor that outlives the driver runs in it.
+// actor that outlives the driver runs in it. The control plane decides about the groups that other nodes have a part in.
 func (pg *placementGroups) removeWithDriver(j *job) {
 	used := make(map[*placementGroup]bool)
 	for a := range pg.actors.values() {
@@ -366,7 +301,7 @@ func (pg *placementGroups) removeWithDriver(j *job) {
 		}
 	}
 	for _, p := range pg.byID {
-		if p.job == j && !p.partial && p.stopsWithDriver() && !used[p] {
+		if p.job == j && p.isOnlyAt(pg.id) && p.stopsWithDriver() && !used[p] {
 			pg.remove(p)
 		}
 	}
@@ -382,16 +317,6 @@ func (pg *placementGroups) needDriver(j *job) bool {
 	return false
 }
 
-// removeReservedFor frees the bundles that the peer of a closed link has reserved on this node, except those of detached groups.
-func (pg *placementGroups) removeReservedFor(lost *link) {
-	for _, p := range pg.byID {
-		if p.from == lost && !p.detached {
-			pg.remove(p)
-			delete(pg.byID, p.id)
-		}
-	}
-}
-
 // visible reports whether a job can find a group without its id. A job finds its own groups, and the detached or named groups of its namespace.
 func (p *placementGroup) visible(j *job) bool {
 	return p.job == j || (p.detached || p.info.GetName() != "") && p.job.namespace == j.namespace
@@ -400,11 +325,11 @@ func (p *placementGroup) visible(j *job) bool {
 // values yields all groups, including removed ones, in no particular order.
 func (pg *placementGroups) values() iter.Seq[*placementGroup] { return maps.Values(pg.byID) }
 
-// list adds the matching groups that this node owns to the reply, and sorts the reply by id.
+// list adds the matching groups to the reply, and sorts the reply by id.
 func (pg *placementGroups) list(s *session, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply) {
 	for _, p := range pg.byID {
 		found := len(q.GetPlacementGroupId()) == 0 && p.visible(s.job) || string(q.GetPlacementGroupId()) == string(p.id[:])
-		if !found || q.GetName() != "" && p.info.GetName() != q.GetName() || p.partial {
+		if !found || q.GetName() != "" && p.info.GetName() != q.GetName() {
 			continue
 		}
 		r.PlacementGroups = append(r.PlacementGroups, pg.info(p))
@@ -424,20 +349,24 @@ func (pg *placementGroups) info(p *placementGroup) *mobulav1.PlacementGroupInfo 
 }
 
 func (pg *placementGroups) whyPending(p *placementGroup) string {
-	if p.multiNode != nil {
-		return p.multiNode.reason
+	switch {
+	case p.managedElsewhere:
+		return p.info.GetReason()
+	case p.plan != nil && (p.plan.reason != "" || p.reservation == nil || p.reservation.lane != nil):
+		return p.plan.reason
 	}
-	if unmet := p.task.Class.Spec().UnmetConstraint; unmet != "" {
+	request := &p.reservation.task
+	if unmet := request.Class.Spec().UnmetConstraint; unmet != "" {
 		return unmet
 	}
-	if short, never := pg.sched.Reason(&p.task); never {
+	if short, never := pg.sched.Reason(request); never {
 		return "the group can never fit on this node: " + short.String()
 	}
 	var short []string
-	for _, s := range pg.sched.Explain(&p.task, pg.loop.now()).Short {
+	for _, s := range pg.sched.Explain(request, pg.loop.now()).Short {
 		short = append(short, s.String())
 	}
-	if ahead := describeAhead(p.task.Class, p.task.Class.Standby(pg.sched, pg.loop.now()).Ahead); ahead != "" {
+	if ahead := describeAhead(request.Class, request.Class.Standby(pg.sched, pg.loop.now()).Ahead); ahead != "" {
 		short = append(short, ahead)
 	}
 	return strings.Join(short, "; ")

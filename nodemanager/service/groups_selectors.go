@@ -9,7 +9,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-// A bundle chooses its nodes with a label selector. The group's owner applies the selectors to itself, and the control plane applies them to
+// A bundle chooses its nodes with a label selector. The group's manager applies the selectors to itself, and the control plane applies them to
 // all nodes. The work in a bundle may have a selector too, which chooses among the nodes of the bundles.
 
 // conditionsMax limits the conditions of one bundle, and selectorsMax the different selectors of a group. The control plane has the same limits.
@@ -57,7 +57,7 @@ func bundleDemand(b *mobulav1.Bundle) *mobulav1.BundleDemand {
 	return d
 }
 
-// selects reports whether a template's tasks may run on a node with these labels. A peer that has not reported its labels yet passes, and
+// selects reports whether a template's tasks may run on a node with these labels. A peer whose labels are not known yet passes, and
 // applies the selector itself.
 func (t *template) selects(has map[string]string) bool {
 	label, _ := labels.Unmet(has, t.options.GetLabelSelector())

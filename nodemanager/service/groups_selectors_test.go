@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -31,18 +29,5 @@ func TestABundleWaitsOnAStandaloneNodeThatDoesNotMatch(t *testing.T) {
 	}
 	if b := waiting[0].Demand.GetBundles(); len(b) != 2 || b[0].GetLabelSelector()["zone"] != "b" || len(b[1].GetLabelSelector()) > 0 {
 		t.Errorf("the demand is %v", b)
-	}
-}
-
-func TestTheRecordOfAGroupWithSelectorsFromVersion020Opens(t *testing.T) {
-	t.Parallel()
-	want := &mobulav1.DetachedGroup{
-		Request: &mobulav1.CreatePlacementGroup{PlacementGroupId: make([]byte, 16), Bundles: []*mobulav1.Bundle{{}}},
-		Owner:   &mobulav1.NodeRef{NodeId: make([]byte, 16)},
-	}
-	inZoneB(want.GetRequest())
-	stored := mustEncode(&mobulav1.DetachedGroup{RequestWithSelectors: want.GetRequest(), Owner: want.GetOwner()})
-	if got := decodeDetachedGroup(&mobulav1.KeyRecord{Value: stored}); !proto.Equal(got, want) {
-		t.Errorf("the record is read as %v", got)
 	}
 }

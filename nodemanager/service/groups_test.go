@@ -328,16 +328,18 @@ func TestAFallbackMayListSeveralValues(t *testing.T) {
 	}
 }
 
-func TestADetachedGroupThatCannotBeStoredWarnsItsDriver(t *testing.T) {
+func TestADetachedGroupThatCannotBeRecordedWarnsItsDriver(t *testing.T) {
 	t.Parallel()
 	w := open(t, fourCPUs, func(c *Config) { c.Persistent = true })
-	w.control.locked(func() { w.control.full = true })
-	d, release := w.driver(), w.control.hold()
-	if _, e := d.group(1, func(q *mobulav1.CreatePlacementGroup) { q.Detached = true }, 1); e != nil {
+	d, release := w.driver(inShop), w.control.hold()
+	if _, e := d.group(1, func(q *mobulav1.CreatePlacementGroup) { q.Detached, q.Name = true, "taken" }, 1); e != nil {
 		t.Fatal(e)
 	}
+	w.control.groups.apply(&mobulav1.Command{Kind: &mobulav1.Command_CreateGroup{CreateGroup: &mobulav1.GroupRecord{
+		GroupId: groupID(2), Namespace: "shop", Name: "taken", Detached: true,
+	}}})
 	release()
-	if text := d.warning(); !strings.Contains(text, "key-value table is full") {
-		t.Errorf("the warning is %q", text)
+	if text := d.warning(); !strings.Contains(text, "cannot be recorded") || d.freeCPUs() != 4*unit {
+		t.Errorf("the warning is %q, and %d CPUs are free", text, d.freeCPUs()/unit)
 	}
 }

@@ -23,6 +23,7 @@ type control struct {
 	deaths                             chan id.Node
 	lineage                            *sync.Map   // of *mobulav1.LineageRecord; nodes may share it
 	jobs                               *jobRecords // nil, or shared by nodes
+	groups                             *groupTable // nodes may share it
 
 	mu       sync.Mutex // guards the fields below
 	commands []*mobulav1.Command
@@ -41,6 +42,7 @@ func newControl() *control {
 	return &control{
 		effects: make(chan *mobulav1.Effect, 16), deaths: make(chan id.Node, 1), names: make(map[string]*mobulav1.ActorRecord),
 		actors: make(map[string]*mobulav1.ActorRecord), keys: make(map[string]*mobulav1.KeyRecord), ended: make(map[string]bool), lineage: new(sync.Map),
+		groups: newGroupTable(),
 	}
 }
 
@@ -97,6 +99,9 @@ func (c *control) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCommandsRe
 }
 
 func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
+	if result := c.groups.apply(command); result != nil {
+		return result
+	}
 	ok := &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_OK}
 	switch k := command.GetKind().(type) {
 	case *mobulav1.Command_CreateActor:
@@ -201,6 +206,9 @@ func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest,
 		if k.GetTable() == mobulav1.Table_TABLE_KEYS && c.keys[name] != nil {
 			record.Kind = &mobulav1.Record_Key{Key: c.keys[name]}
 		}
+		if k.GetTable() == mobulav1.Table_TABLE_GROUPS {
+			record = c.groups.get(k)
+		}
 		resp.Records = append(resp.Records, record)
 	}
 	return resp, nil
@@ -225,6 +233,10 @@ func (c *control) ListRecords(ctx context.Context, r *mobulav1.ListRecordsReques
 			resp.Records = append(resp.Records, nodeRecord(node))
 		}
 		resp.Records = append(resp.Records, c.servers...)
+		return resp, nil
+	}
+	if r.GetPrefix().GetTable() == mobulav1.Table_TABLE_GROUPS {
+		resp.Records, _ = c.groups.all()
 		return resp, nil
 	}
 	if r.GetPrefix().GetTable() == mobulav1.Table_TABLE_NAMES {
@@ -284,11 +296,14 @@ func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	}
 }
 
-// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only the watches of the nodes and of shared jobs get events.
+// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only the watches of the nodes, of groups and of shared jobs get events.
 func (c *control) WatchRecords(ctx context.Context, r *mobulav1.WatchRecordsRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[mobulav1.WatchRecordsResponse], error) {
 	var jobs *jobRecords
 	if c.locked(func() { jobs = c.jobs }); r.GetPrefix().GetTable() == mobulav1.Table_TABLE_JOBS && jobs != nil {
 		return &jobStream{ctx: ctx, records: jobs}, nil
+	}
+	if r.GetPrefix().GetTable() == mobulav1.Table_TABLE_GROUPS {
+		return &groupStream{ctx: ctx, table: c.groups}, nil
 	}
 	if r.GetPrefix().GetTable() != mobulav1.Table_TABLE_NODES {
 		return &deathStream{ctx: ctx, c: new(control)}, nil

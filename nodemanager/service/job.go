@@ -42,8 +42,7 @@ type job struct {
 	templates jobTemplates
 	spillback jobSpillback
 	lineage   jobLineage
-	groups    map[string]id.Node // the owners of placement groups on other nodes, by group id
-	warned    map[string]bool    // the demands about which the driver has been warned
+	warned    map[string]bool // the demands about which the driver has been warned
 }
 
 // jobCode describes the program of a job.
@@ -284,7 +283,7 @@ func (j *job) addEnvironment(e *environment) {
 // shrink frees the larger parts of a job that has ended. The records of finished tasks, exited workers and dead actors
 // still refer to the job, but do not need those parts.
 func (j *job) shrink() {
-	j.code.functions, j.code.schemas.names, j.workers.env, j.workers.environments, j.groups, j.warned = nil, nil, nil, nil, nil, nil
+	j.code.functions, j.code.schemas.names, j.workers.env, j.workers.environments, j.warned = nil, nil, nil, nil, nil
 }
 
 // countGrant counts a request or a pull that has got room in the object store.

@@ -18,8 +18,8 @@ func (jt *jobTable) warnUnplaceable(t *scheduler.Task) {
 	if why == "" {
 		why = jt.describeShortfall(t.Class.Spec().Shape)
 	}
-	if p, ok := t.Record.(*placementGroup); ok {
-		jt.warnNoNode(p.job, "a placement group", why)
+	if x, ok := t.Record.(*reservation); ok {
+		jt.warnNoNode(x.group.job, "a placement group", why)
 		return
 	}
 	jt.warnNoNode(taskOf(t).tmpl.job, taskOf(t).describeOrigin(), why)

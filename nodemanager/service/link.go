@@ -56,11 +56,10 @@ type link struct {
 	queries            sentQueries
 	roundTrip          scheduler.RoundTrip // measured with the requests for capacity reports
 
-	id          []byte            // chosen by the node that opened the link
-	labels      map[string]string // the peer's labels, once it has reserved bundles over this link
-	saidGoodbye bool              // the peer has closed the link on purpose
-	peerDead    bool              // the link was closed because the peer was declared dead
-	fence       *linkFence        // set once this node has fenced the closed link
+	id          []byte     // chosen by the node that opened the link
+	saidGoodbye bool       // the peer has closed the link on purpose
+	peerDead    bool       // the link was closed because the peer was declared dead
+	fence       *linkFence // set once this node has fenced the closed link
 }
 
 func newLink(node id.Node, j *job) *link {

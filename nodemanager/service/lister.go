@@ -188,7 +188,7 @@ func (ls *lister) nodeRow() *mobulav1.NodeInfo {
 // Groups implements stateapi.Source.
 func (ls *lister) Groups(ctx context.Context, visit func(stateapi.Group), pause func()) error {
 	return scan(ctx, ls.loop, ls.groups.values(), scanPiece, func(p *placementGroup) {
-		visit(stateapi.Group{Entry: stateapi.Entry{ID: p.id[:], JobID: p.job.id[:], Item: p}, State: p.info.GetState(), OwnedByPeer: p.partial})
+		visit(stateapi.Group{Entry: stateapi.Entry{ID: p.id[:], JobID: p.job.id[:], Item: p}, State: p.info.GetState(), OwnedByPeer: p.managedElsewhere})
 	}, pause)
 }
 

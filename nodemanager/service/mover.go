@@ -35,7 +35,7 @@ type driverMover struct {
 	jobs   *jobTable
 	actors *actorTable
 	router *callRouter
-	groups *placementGroups
+	groups *groupDirectory
 }
 
 // driverMove is the progress of one driver.

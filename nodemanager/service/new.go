@@ -70,10 +70,12 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)
 			n.loop.goBackground(n.reachability.run)
-			n.loop.goBackground(n.detachedGroups.run)
 			n.loop.goBackground(n.orphanSearch.run)
 		} else if n.cfg.Persistent {
 			n.loop.goBackground(n.durable.claimAllOwnerless)
+		}
+		if keepsDetached(n.shared) {
+			n.loop.goBackground(n.groupDirectory.run)
 		}
 		if n.cfg.HeartbeatInterval > 0 {
 			n.loop.goBackground(n.fencer.run)

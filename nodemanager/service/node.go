@@ -58,7 +58,6 @@ type Node struct {
 	peers          *peerLinks
 	reachability   *reachabilityProber
 	shipper        *codeShipper
-	groupSearch    *groupSearch
 	locations      *locationTracker
 	remote         *remoteObjects
 	remoteActors   *remoteActors
@@ -68,10 +67,11 @@ type Node struct {
 	reconstruction *reconstructor
 	spillback      *spillback
 	groups         *placementGroups
-	detachedGroups *detachedGroups
+	groupPlanner   *groupPlanner
 	orphans        *orphanage
 	orphanSearch   *orphanSearch
 	orphanedGroups *orphanedGroups
+	groupDirectory *groupDirectory
 	reclaimer      *reclaimer
 	collector      *handleCollector
 	barrier        *commitBarrier

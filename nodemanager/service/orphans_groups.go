@@ -2,11 +2,11 @@ package service
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
@@ -25,11 +25,13 @@ const (
 // Invariant: the timer runs only while there are such groups, and while no peer is being asked.
 type orphanedGroups struct {
 	*shared
-	loop   *eventLoop
-	tasks  *taskTable
-	actors *actorTable
-	peers  *peerLinks
-	groups *placementGroups
+	loop    *eventLoop
+	jobs    *jobTable
+	tasks   *taskTable
+	actors  *actorTable
+	peers   *peerLinks
+	groups  *placementGroups
+	planner *groupPlanner
 
 	watched []*orphanedGroup
 	busy    bool // a check is due or under way
@@ -48,15 +50,17 @@ type createdGroup struct {
 }
 
 // noteGroup ties a new group to its creator. A request for a group names no parent, so the creator is known only in an isolated worker.
-func (ts *taskTable) noteGroup(w *worker, p *placementGroup) {
+func (ts *taskTable) noteGroup(w *worker, p *placementGroup) (byActor bool) {
 	if w == nil || p.detached {
-		return
+		return false
 	}
-	if a := w.soleActor(); a != nil {
+	a := w.soleActor()
+	if a != nil {
 		a.creation.addGroup(createdGroup{group: p})
 	} else if t := ts.soleTask(w); t != nil {
 		t.addGroup(createdGroup{p, t.Run})
 	}
+	return a != nil
 }
 
 // soleTask returns the function task that an isolated worker runs, or nil.
@@ -102,7 +106,11 @@ func (og *orphanedGroups) onActorEnded(a *actor) {
 	}
 }
 
+// watch removes a group that this node manages, once it is empty.
 func (og *orphanedGroups) watch(p *placementGroup) {
+	if p.plan != nil {
+		og.peering.orphanGroup(og.planner, p)
+	}
 	if og.watched = append(og.watched, &orphanedGroup{group: p}); !og.busy {
 		og.checkLater()
 	}
@@ -115,22 +123,19 @@ func (og *orphanedGroups) checkLater() {
 	}
 }
 
-// check asks the peers about the groups that are empty on this node. A peer starts work in its own bundles without telling the owner.
+// check asks the peers about the groups that are empty on this node. Work goes straight to a bundle, without telling the manager.
 func (og *orphanedGroups) check() {
 	var unused []*orphanedGroup
-	links := make(map[*orphanedGroup][]*link)
 	for _, g := range og.watched {
 		if g.group.removed || og.usedHere(g.group) {
 			g.empty = 0
 			continue
 		}
-		if unused = append(unused, g); g.group.multiNode != nil {
-			links[g] = slices.Collect(maps.Values(g.group.multiNode.links))
-		}
+		unused = append(unused, g)
 	}
 	og.loop.goBackground(func() {
 		for _, g := range unused {
-			used := slices.ContainsFunc(links[g], func(l *link) bool { return og.mayUse(og.ctx, l, g.group) })
+			used := og.cfg.Network != nil && og.peering.groupInUse(og, g.group)
 			og.loop.locked(func() {
 				if g.empty++; used || og.usedHere(g.group) {
 					g.empty = 0
@@ -153,8 +158,35 @@ func (og *orphanedGroups) usedHere(p *placementGroup) bool {
 	return len(og.groups.tasksIn(p)) > 0
 }
 
-// mayUse reports whether a peer has work in a group, or fails to say that it has none. The caller must not hold the lock.
-func (og *orphanedGroups) mayUse(ctx context.Context, l *link, p *placementGroup) bool {
+// usedElsewhere reports whether another node has work in a group, or fails to say that it has none. It asks the hosts, and the peers of the
+// group's job, where work may wait for a bundle. The caller must not hold the lock.
+func (og *orphanedGroups) usedElsewhere(p *placementGroup) bool {
+	var j *job
+	var nodes []id.Node
+	og.loop.locked(func() {
+		for _, h := range p.plan.hosts() {
+			nodes = append(nodes, nodeOfHost(h))
+		}
+		if j = og.jobs.get(p.job.id); j == nil {
+			return
+		}
+		for _, l := range j.links {
+			if l.session != nil && !slices.Contains(nodes, l.node) {
+				nodes = append(nodes, l.node)
+			}
+		}
+	})
+	return slices.ContainsFunc(nodes, func(node id.Node) bool { return node != og.id && (j == nil || og.mayUse(j, node, p)) })
+}
+
+// mayUse is usedElsewhere for one node.
+func (og *orphanedGroups) mayUse(j *job, node id.Node, p *placementGroup) bool {
+	ctx, cancel := context.WithTimeout(og.ctx, dialTimeout)
+	defer cancel()
+	l, err := og.peers.linkForCalls(ctx, j, node, nil)
+	if err != nil {
+		return true
+	}
 	answer, _ := callPeer(ctx, og.peers, l, groupUseMethod, p.id[:]) // After an error the answer is empty.
 	return string(answer) != groupUnused
 }

@@ -6,7 +6,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/bundleplan"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -51,8 +50,13 @@ type peeringMethods struct {
 	repeatAtCreator func(*reconstructor, *link, *actor, []*task)
 	searchRoute     func(*callRouter, *route)
 	searchHandle    func(*ownerTransfers, *ownership.Object, *job, *link, *mobulav1.ErrorValue)
-	reserveAt       func(*placementGroups, *placementGroup, bundleplan.Effect)
-	queryGroups     func(*placementGroups, *session, *mobulav1.Query, *mobulav1.Reply) bool
+	findGroup       func(*groupDirectory, *template, [16]byte) (*placementGroup, bool)
+	routeInGroup    func(*groupDirectory, *template, *scheduler.Spec, *placementGroup, int) *mobulav1.ErrorValue
+	removeGroup     func(*groupDirectory, [16]byte)
+	orphanGroup     func(*groupPlanner, *placementGroup)
+	groupInUse      func(*orphanedGroups, *placementGroup) bool
+	answerGroup     func(*groupPlanner, *mobulav1.GroupAnswer)
+	queryGroups     func(*groupDirectory, *session, *mobulav1.Query, *mobulav1.Reply) bool
 }
 
 // allPeeringMethods returns those methods.
@@ -95,7 +99,12 @@ func allPeeringMethods() peeringMethods {
 		repeatAtCreator: (*reconstructor).repeatAtCreator,
 		searchRoute:     (*callRouter).runSearch,
 		searchHandle:    (*ownerTransfers).startSearch,
-		reserveAt:       (*placementGroups).reserveAt,
-		queryGroups:     (*placementGroups).queryOtherNodes,
+		findGroup:       (*groupDirectory).lookUp,
+		routeInGroup:    (*groupDirectory).chooseNodes,
+		removeGroup:     (*groupDirectory).recordRemoval,
+		orphanGroup:     (*groupPlanner).noteOrphaned,
+		groupInUse:      (*orphanedGroups).usedElsewhere,
+		answerGroup:     (*groupPlanner).onAnswer,
+		queryGroups:     (*groupDirectory).handleQuery,
 	}
 }

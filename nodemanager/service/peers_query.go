@@ -121,23 +121,6 @@ func (l *link) await(ctx context.Context) (*link, error) {
 	}
 }
 
-// askGroupOwner sends a query to the owner of a group. If the owner is dead, the reply stays empty, because a dead node has no groups.
-func (pl *peerLinks) askGroupOwner(ctx context.Context, j *job, node id.Node, q *mobulav1.Query, r *mobulav1.Reply) error {
-	record, err := pl.liveNode(ctx, node)
-	if _, gone := errors.AsType[*noNodeError](err); gone {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	l, err := pl.linkForCalls(ctx, j, node, &record.Address)
-	if err != nil {
-		return err
-	}
-	answer, err := pl.ask(ctx, l, q)
-	r.Error, r.PlacementGroups = answer.GetError(), answer.GetPlacementGroups()
-	return err
-}
-
 // noNodeError means that a node is unknown, dead or draining.
 type noNodeError struct {
 	node    id.Node

@@ -225,13 +225,13 @@ func describeStart(a *actor) string {
 	}
 }
 
-// addPendingGroup adds a placement group that this node owns and that does not have its resources yet.
+// addPendingGroup adds a placement group that this node manages and that does not have its resources yet.
 func (rp *activityReporter) addPendingGroup(p *placementGroup, add func(stateapi.Waiting)) {
-	if p.partial || p.info.GetState() != mobulav1.PlacementGroupInfo_STATE_PENDING {
+	if p.managedElsewhere || p.info.GetState() != mobulav1.PlacementGroupInfo_STATE_PENDING {
 		return
 	}
 	g := &mobulav1.WaitingGroup{JobId: bytes.Clone(p.job.id[:]), Reason: mobulav1.WaitReason_WAIT_REASON_RESOURCES, Detail: rp.groups.whyPending(p), Count: 1}
-	if p.multiNode != nil && p.multiNode.infeasible || p.multiNode == nil && p.task.Class.Infeasible() {
+	if p.plan != nil && p.plan.infeasible || p.plan == nil && p.reservation.task.Class.Infeasible() {
 		g.Reason = mobulav1.WaitReason_WAIT_REASON_INFEASIBLE
 	}
 	if p.created != 0 {
@@ -249,8 +249,8 @@ func (p *placementGroup) unplacedBundles() *mobulav1.Demand {
 	var taken []string
 	for i, b := range p.info.GetBundles() {
 		switch last := len(d.Bundles) - 1; {
-		case p.multiNode != nil && p.multiNode.Settled(i):
-			taken = append(taken, p.multiNode.Nodes()[i].String())
+		case p.plan != nil && p.plan.Settled(i):
+			taken = append(taken, p.plan.Nodes()[i].String())
 		case last >= 0 && maps.Equal(d.Bundles[last].GetResources(), b.GetResources()) && maps.Equal(d.Bundles[last].GetLabelSelector(), b.GetLabelSelector()):
 			d.Bundles[last].Count++
 		default:

@@ -125,10 +125,6 @@ func (sb *spillback) forwardBacklog(l *link, t *template, n int) int {
 	tasks := sb.sched.TakeBacklog(t.class, n, sb.loop.now())
 	for _, s := range tasks {
 		excess := taskOf(s)
-		if t.group != nil && excess.createsActorOf(l) && excess.returnable() {
-			sb.decline(excess, "its bundle is on the node that has submitted it")
-			continue
-		}
 		sb.lifecycle.Forwarded(&excess.Task, &l.Executor, sb.loop.now())
 		l.useCapacity(t)
 		sb.forward(l, excess)

@@ -30,8 +30,8 @@ type remoteCapacity struct {
 	refusal *mobulav1.ErrorValue // what the peer lacks, if that is why declined is set
 }
 
-// relayedTasksMax is how many tasks of a template a peer may send if this node only forwards them to a third node.
-const relayedTasksMax = 64
+// refusedTasksMax is how many tasks of a template a peer may send if they only fail on this node.
+const refusedTasksMax = 64
 
 // capacityRequestPause is the delay before a peer without free capacity is asked again. It is shorter than the interval at which the
 // scheduler repeats its Spillback effect.
@@ -100,10 +100,6 @@ func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 		return scheduler.Room{}
 	}
 	free := sb.capacityAt(l, t)
-	if t.createsActorsInGroup() && t.group != nil && t.group.partial && !t.routing.usesOwnBundles {
-		sb.requestReport(l, t)
-		return scheduler.Room{} // Until it has reported, the group's owner could forward the actor back to this node.
-	}
 	p := l.capacity[t]
 	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}
 }
@@ -167,10 +163,6 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		p.asked = false
 		p.onReport(m)
 		p.noteOffer(m, t.job, sb.loop.now())
-		if m.GetUseOwnBundles() && (!t.routing.usesOwnBundles || t.group == nil) {
-			t.routing.usesOwnBundles = true
-			sb.reclassify(t)
-		}
 		if e := m.GetRefusal(); e != nil {
 			sb.onRefused(l, t, e)
 			sb.forwardNext(t)
@@ -214,33 +206,15 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 		}
 		return
 	}
-	if t.refused == nil && t.createsActorsInGroup() && t.group != nil && slices.Contains(t.routing.targets, s.link.node) {
-		m := o.report(o.taken+uint32(sb.roomBeside(s.link, t)), 0)
-		m.UseOwnBundles = true
-		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
-		return
-	}
 	if total, concurrent := sb.capacityFor(o, t); asked || total != o.reported || concurrent != o.concurrent {
 		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, t.withStandby(o.report(total, concurrent), sb.sched, sb.loop.now()))
 	}
 }
 
-// roomBeside returns how many more actors of a template fit into the bundles of their group, without those on the peer of a link.
-func (sb *spillback) roomBeside(except *link, t *template) int {
-	sb.connectTargets(t)
-	remote := 0
-	for _, l := range t.job.links {
-		if l.node != except.node {
-			remote += sb.roomAt(l, t).Free
-		}
-	}
-	return sb.sched.Capacity(t.class, sb.loop.now()) + max(0, remote-t.class.Queued())
-}
-
 // capacityFor returns how many tasks of a template a peer may have on this node, and how many of them run at the same time.
 func (sb *spillback) capacityFor(o *offeredCapacity, t *template) (total, concurrent uint32) {
-	if len(t.routing.targets) > 0 || t.refused != nil { // If the template is refused, the tasks are accepted so that they can fail.
-		return max(o.taken, relayedTasksMax), 0
+	if t.refused != nil { // The tasks are accepted so that they can fail.
+		return max(o.taken, refusedTasksMax), 0
 	}
 	t.class.SetRoundTrip(o.roundTripNs)
 	open, openable := sb.sched.Concurrency(t.class, sb.loop.now())

@@ -28,7 +28,6 @@ const refusalLifetime, refusalLifetimeMax = 5 * time.Second, 30 * time.Minute
 type refusalExpiry struct {
 	timer   *time.Timer // nil if there is no refusal
 	expired int         // how often the refusals have expired since the template's tasks last failed
-	relayed bool        // template.refused repeats the refusals of the nodes to which this node relays the tasks
 }
 
 // nodeRefusal is the reason why one node cannot run the tasks of a template.
@@ -163,10 +162,6 @@ func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 	e, queued := refusedEverywhere(t, refusals), sb.sched.TakeBacklog(c, c.Queued(), sb.loop.now())
 	sb.forgetRefusals(t)
 	t.routing.refusals.expired = 0
-	if t.routing.fromPeer { // This node only relays the tasks. Its next capacity report passes the refusal on to their owner.
-		t.relayRefusal(e)
-		sb.expireRefusalsLater(t)
-	}
 	for _, s := range queued {
 		if w := taskOf(s); !w.Done() && s.State() == scheduler.Idle {
 			sb.tasks.fail(w, e)
@@ -178,7 +173,6 @@ func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 // forgetRefusals lets the later tasks of a template try every node again.
 func (sb *spillback) forgetRefusals(t *template) {
 	t.routing.refusals.stop()
-	t.forgetRelayedRefusal()
 	t.job.forgetRefusals()
 	for _, l := range t.job.links {
 		if p := l.capacity[t]; p != nil && p.declined {

@@ -40,6 +40,20 @@ func (sb *spillback) reclassify(t *template) {
 	}
 }
 
+// reroute is reclassify for a template whose placement group has changed. The tasks that wait here or on peers then move at once.
+func (sb *spillback) reroute(t *template) {
+	sb.reclassify(t)
+	if !t.routing.fromPeer {
+		sb.forwardNext(t)
+		return
+	}
+	for _, l := range t.job.links {
+		if l.session != nil {
+			sb.reportCapacity(l.session, t, true)
+		}
+	}
+}
+
 // connectTargets connects a job to the nodes to which a template's tasks are restricted.
 func (sb *spillback) connectTargets(t *template) {
 	j := t.job
@@ -86,7 +100,7 @@ func (r *templateRouting) noteDial(began, now int64, err error) time.Duration {
 func (sb *spillback) targetGone(t *template, gone *noNodeError) {
 	affinity := t.options.GetSchedulingStrategy().GetNodeAffinity()
 	switch {
-	case t.job.Ended() || t.group != nil || t.routing.followsGroup || affinity == nil && t.options.GetSchedulingStrategy().GetPlacementGroup() == nil:
+	case t.job.Ended() || affinity == nil: // The bundles of a placement group get another node.
 	case affinity.GetSoft():
 		t.routing.anywhere = true
 		sb.reclassify(t)

@@ -90,7 +90,7 @@ func describeAhead(c, ahead *scheduler.Class) string {
 	if ahead == nil {
 		return ""
 	}
-	who := "a detached placement group"
+	who := "a placement group"
 	if j, ok := ahead.Job().Record.(*job); ok {
 		who = "job " + j.String()
 	}

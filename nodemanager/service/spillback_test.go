@@ -95,6 +95,7 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 	e := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
 	a, b := id.Node{1}, id.Node{2}
 	var configs [2]Config
+	groups := newGroupTable()
 	for _, change := range more {
 		change(&configs[0], &configs[1])
 	}
@@ -108,7 +109,7 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 			c.Scheduler.OverdueCheckNs = cmp.Or(extra.Scheduler.OverdueCheckNs, c.Scheduler.OverdueCheckNs)
 			c.Scheduler.MaxWorkers, c.Resources.CPUs = extra.Scheduler.MaxWorkers, cmp.Or(extra.Resources.CPUs, c.Resources.CPUs)
 			maps.Copy(c.Resources.Custom, extra.Resources.Custom)
-		})
+		}, groups.sharedBy)
 	}
 	here, there = opened(a, configs[0]), opened(b, configs[1])
 	e.nodes[a], e.nodes[b] = here.n, there.n

@@ -139,8 +139,6 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	}
 	n.spillback.nodeLost(l, cause)
 	n.remote.nodeLost(l, cause)
-	n.groups.nodeLost(l)
-	n.detachedGroups.linkEnded(l)
 	n.orphans.onLinkEnded(l)
 	n.loop.goBackground(func() { _ = l.bytes.Close() }) // Close fails the running pulls and waits for them.
 	if j.driverLink == l {

@@ -79,11 +79,9 @@ type templateRouting struct {
 	nextIdleSearch   int64 // the earliest time at which overdue tasks cause another search for an idle node
 	unbatched        int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
 
-	startError     *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
-	refusals       refusalExpiry
-	groupSearched  bool // all nodes have been asked for the owner of the tasks' placement group
-	usesOwnBundles bool // the group's owner has told this node to start the actors in its own bundles
-	followsGroup   bool // the tasks are in a detached group, and wait for its next owner if their target is gone
+	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
+	refusals      refusalExpiry
+	groupSearched bool // the control plane has no record of the tasks' placement group
 }
 
 // retriable reports whether a task is retried after a user's error that has these registered names.
@@ -97,18 +95,6 @@ func (t *template) retriable(errorNames []string) bool {
 
 // refuse makes later submissions fail with e.
 func (t *template) refuse(e *mobulav1.ErrorValue) { t.refused = e }
-
-// relayRefusal is like refuse, for a refusal by the nodes to which this node relays the tasks. Such a refusal expires.
-func (t *template) relayRefusal(e *mobulav1.ErrorValue) {
-	t.refused, t.routing.refusals.relayed = e, true
-}
-
-// forgetRelayedRefusal reverses relayRefusal.
-func (t *template) forgetRelayedRefusal() {
-	if t.routing.refusals.relayed {
-		t.refused, t.routing.refusals.relayed = nil, false
-	}
-}
 
 // countIn makes the template's tasks count towards the progress of a function.
 func (t *template) countIn(f *activity.Function) { t.progress = f }
@@ -126,6 +112,9 @@ func (r *templateRouting) beginDecision() { r.undecided = false }
 func (r *templateRouting) postpone(spec *scheduler.Spec, why string) {
 	r.undecided, spec.UnmetConstraint = true, why
 }
+
+// endGroupSearch notes that the search for the tasks' placement group is over.
+func (r *templateRouting) endGroupSearch() { r.groupSearched = true }
 
 // targetOnly makes node the only other node that may run the tasks.
 func (r *templateRouting) targetOnly(node id.Node) { r.targets = []id.Node{node} }

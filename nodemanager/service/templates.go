@@ -41,7 +41,7 @@ type templateForwarder interface {
 
 // groupLocator decides where the tasks of a template run within their placement group.
 type groupLocator interface {
-	locate(t *template, j *job, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup) *mobulav1.ErrorValue
+	locate(t *template, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup) *mobulav1.ErrorValue
 }
 
 // onTemplate registers a template under a free number. A frame that has only a number unregisters that number.

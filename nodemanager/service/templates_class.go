@@ -57,17 +57,14 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 			return refusedResources(t, err)
 		}
 	}
-	if e := tp.locate(t, j, &spec); e != nil {
+	if e := tp.locate(t, &spec); e != nil {
 		return e
 	}
 	if t.routing.startError != nil && spec.UnmetConstraint == "" {
 		spec.UnmetConstraint = "this node cannot start a worker for it"
 	}
-	spec.LocalOnly = t.routing.localOnly || t.group != nil
-	spec.Forwarded = t.routing.fromPeer && t.group == nil
-	if _, elsewhere := j.groups[string(o.GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId())]; (t.group != nil || elsewhere) && len(t.routing.targets) > 0 { // Even a peer's task is forwarded, because only this node knows where its bundle is.
-		spec.LocalOnly, spec.Forwarded = false, false
-	}
+	spec.LocalOnly = t.routing.localOnly || t.group != nil && len(t.routing.targets) == 0
+	spec.Forwarded = spec.Forwarded || t.routing.fromPeer && t.groupID() == nil
 	t.class = tp.sched.Class(j.sched, spec)
 	if !slices.Contains(t.routing.classes, t.class) {
 		t.routing.classes = append(t.routing.classes, t.class)

@@ -17,7 +17,7 @@ func noLabel(label, expression string) string {
 
 // locate decides on which nodes a template's tasks run. It returns an error if they can never run. Tasks that ask for a missing label wait,
 // because a node with that label may join.
-func (tp *templateTable) locate(t *template, j *job, spec *scheduler.Spec) *mobulav1.ErrorValue {
+func (tp *templateTable) locate(t *template, spec *scheduler.Spec) *mobulav1.ErrorValue {
 	o := t.options
 	t.routing.beginDecision()
 	if label, expression := labels.Unmet(tp.labels, o.GetLabelSelector()); label != "" && !labels.MeetsAny(tp.labels, o.GetFallbackStrategy()) {
@@ -41,7 +41,7 @@ func (tp *templateTable) locate(t *template, j *job, spec *scheduler.Spec) *mobu
 			spec.UnmetConstraint = noLabel(label, expression)
 		}
 	case *mobulav1.SchedulingStrategy_PlacementGroup_:
-		return tp.groups.locate(t, j, spec, k.PlacementGroup)
+		return tp.groups.locate(t, spec, k.PlacementGroup)
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ type nodeWatcher struct {
 	jobs    *jobTable
 	peers   *peerLinks
 	durable *durableActors
+	groups  *groupDirectory
 }
 
 // run watches the nodes until this node closes, and opens the watch again whenever it fails.
@@ -61,6 +62,7 @@ func (nw *nodeWatcher) watch(progress func()) error {
 			if copy(node[:], e.GetKey().GetId()); !synced {
 				listed[node] = true
 			}
+			nw.loop.locked(func() { nw.groups.onNodeRecord(node, r) })
 			if e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
 				nw.loop.locked(func() { nw.peers.forgetDeaths(func(other id.Node) bool { return other == node }) })
 			} else if dead || r.GetRef().GetEpoch() > 1 {

@@ -97,6 +97,7 @@ var pureDirs = []string{
 	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan",
 	"services/jobs/submission", "services/gateway/internal/resume", "services/autoscaler/decision", "internal/smallsort", "internal/accelerator",
+	"internal/keyspace",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.

@@ -63,7 +63,7 @@ func lostResult(script ...op) []scenario.Job {
 	}, script, ops{pause(7, 3*time.Second), call(8, 2, 0, get(9, 4)), get(10, 8)})}}
 }
 
-// secondHop is a task on node 2 that submits v4 to a bundle of a group that node 1 owns.
+// secondHop is a task on node 2 that submits v4 to a bundle of a group that node 1 has created.
 func secondHop(bundle scenario.Var) raceCase {
 	task := op{ID: 11 + bundle, Kind: scenario.Task, Group: 1, Retries: 1, Isolated: true, Body: ops{pause(4, 200*time.Millisecond)}}
 	paused := fault(scenario.Pause, 4, 50*time.Millisecond, 2, 1)

@@ -20,9 +20,7 @@ type Cause struct {
 
 // Causes are tried in order. Delete a cause together with the mechanism that has it.
 var Causes = []*Cause{
-	{"a placement group depends on the node that has created it", "6", []Symptom{valueIsLost, callFails, heldActorStops, stopsWithDriver, hang}, lostAGroupOwner},
 	{"the holds on a value form a chain", "5", []Symptom{valueIsLost, callFails, hasRun}, lostAMiddleNode},
-	{"the work of a placement group passes through its owner", "6", []Symptom{streamGap, hang}, passesThroughAGroupOwner},
 	{
 		"an actor depends on the link to its owner", "7",
 		[]Symptom{
@@ -89,15 +87,6 @@ func (n *node) wasDown(at time.Duration) bool {
 	return slices.ContainsFunc([]time.Duration{n.lost, n.declaredDead, n.exited}, func(t time.Duration) bool { return t != 0 && t <= at })
 }
 
-// passesThroughAGroupOwner reports whether work in a group was sent to the group's owner, and has not run there.
-func passesThroughAGroupOwner(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool {
-		return x.group != nil && slices.ContainsFunc(h.hops(x), func(hop hop) bool {
-			return hop.to == x.group.owner() && !slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
-		})
-	})
-}
-
 // runsAwayFromItsOwner reports whether an actor was forwarded.
 func runsAwayFromItsOwner(h *history, v *violation) bool { return len(h.hops(v.work)) > 0 }
 
@@ -136,12 +125,6 @@ func lostAMiddleNode(h *history, v *violation) bool {
 	return anyNeed(h, v, func(x *work) bool {
 		return !x.owner().wasDown(v.at) && slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(x) })
 	}, scenario.Put, scenario.Task, scenario.Call)
-}
-
-func lostAGroupOwner(h *history, v *violation) bool {
-	return anyNeed(h, v, func(x *work) bool {
-		return x.group != nil && (x.group.owner().wasDown(v.at) || x.group.owner().draining || slices.ContainsFunc(closedLinks(h, v.at), func(l *link) bool { return l.mentions(x.group) }))
-	})
 }
 
 // lostItsOwner reports whether the node that has created an actor was down, or a link over which its constructor was sent had closed. The

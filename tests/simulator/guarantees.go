@@ -41,6 +41,9 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && x.group.job.hasEnded() && h.reasonToStop(x.group) != "" {
 		return "its group is forgotten with its job"
 	}
+	if kind == mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT && x.group != nil && h.isLostUnrecorded(x.group) {
+		return "its group was never recorded"
+	}
 	if slices.Contains(stoppedKinds, kind) {
 		if reason := h.reasonToStop(x); reason != "" && (x.stopped != 0 || !h.isSafe(x)) {
 			return reason
@@ -99,6 +102,8 @@ func (h *history) reasonToStop(x *work) string {
 		return "the program has stopped it"
 	case x.abandoned != "":
 		return x.abandoned
+	case h.isLostUnrecorded(x):
+		return "its node was lost before it could record it"
 	case x.op.Kind == scenario.Call: // A call to a surviving actor is never cancelled.
 		return ""
 	case x.job.hasEnded() && !x.outlivesDriver:

@@ -105,6 +105,8 @@ type work struct {
 	incarnations []*incarnation
 	failed       bool   // its submitter has got an error for it
 	abandoned    string // why it may be stopped as an orphan
+	// created and recorded say that the creator of a group has got its answer, and that the control plane has recorded the group.
+	created, recorded bool
 	// broken says that a violation has already reported the loss of this actor. The errors of its calls are only consequences.
 	broken bool
 }

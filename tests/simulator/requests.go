@@ -108,6 +108,7 @@ func (s *script) createGroup(op *scenario.Op) {
 		s.history.checkError(x, s.run, e)
 		return
 	}
+	x.created = true
 	s.assign(s.vars, op.ID, &ref{work: x})
 }
 

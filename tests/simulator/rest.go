@@ -125,6 +125,11 @@ func (w *world) leftovers(fail failure) {
 			fail(leftInRecords, h.byID[id.Task(a.GetActorId())], nil, "actor %x is recorded as %v", a.GetActorId(), a.GetStatus())
 		}
 	}
+	for r := range w.records(mobulav1.Table_TABLE_GROUPS) {
+		if g := r.GetGroup(); !g.GetRemoved() {
+			fail(leftInRecords, h.byID[id.Task(g.GetGroupId())], nil, "the placement group %x is not recorded as removed", g.GetGroupId())
+		}
+	}
 	for r := range w.records(mobulav1.Table_TABLE_LINEAGE) {
 		fail(leftInRecords, h.byID[id.Task(r.GetLineage().GetTaskId())], nil, "%x has a lineage record", r.GetLineage().GetTaskId())
 	}

@@ -34,6 +34,8 @@ const (
 	leftOnNode       Symptom = "7: a node has leftovers"
 	leftInRecords    Symptom = "7: the control plane has leftovers"
 	wrongRecord      Symptom = "8: an actor's record does not name the node that runs it"
+	wrongGroupRecord Symptom = "8: a placement group's record does not say where its bundles are"
+	groupIsRemoved   Symptom = "8: a placement group is removed without a reason"
 	deadNodeWrites   Symptom = "9: a dead node changes a record"
 	deadNodeKills    Symptom = "9: a dead node ends a live actor"
 	deadNodeIsHeard  Symptom = "9: a node uses a link to an epoch that it knows to be dead"

@@ -1,5 +1,5 @@
 // Protofilter runs a protoc plugin for only some of the schemas. A template of buf cannot choose files for a single plugin.
-// It also shortens the methods UnmarshalVTUnsafe that Mobula does not call.
+// It also shortens the methods UnmarshalVT and UnmarshalVTUnsafe that Mobula does not call.
 //
 // Usage:
 //
@@ -56,6 +56,9 @@ func run(args []string) error {
 	}
 	for _, file := range response.GetFile() {
 		file.Content = new(shortenUnsafe(file.GetContent()))
+		if strings.HasSuffix(file.GetName(), "controlplane_vtproto.pb.go") {
+			file.Content = new(shortenRPCs(file.GetContent()))
+		}
 	}
 	if encoded, err = proto.Marshal(&response); err != nil {
 		return fmt.Errorf("encode the response: %w", err)
@@ -83,4 +86,13 @@ func shortenUnsafe(source string) string {
 		source = strings.Replace(source, "\tunsafe \"unsafe\"\n", "", 1)
 	}
 	return source
+}
+
+var rpcMethod = regexp.MustCompile(`(?ms)^(func \(m \*(?:\w+Request|\w+Response|Room|NodeLoad|BundleDemand)\) UnmarshalVT\(dAtA \[\]byte\) error \{\n).*?\n\}$`)
+
+// shortenRPCs makes the UnmarshalVT of the control plane's requests and responses use reflection, as gRPC does for them anyway. Only the
+// messages of the log and of snapshots need the generated code.
+func shortenRPCs(source string) string {
+	source = rpcMethod.ReplaceAllString(source, "${1}\treturn proto.UnmarshalOptions{Merge: true}.Unmarshal(dAtA, m)\n}")
+	return strings.Replace(source, "\tprotoimpl \"", "\tproto \"google.golang.org/protobuf/proto\"\n\tprotoimpl \"", 1)
 }

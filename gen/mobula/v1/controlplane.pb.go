@@ -45,6 +45,8 @@ const (
 	Table_TABLE_KEYS Table = 6
 	// LineageRecord by task id; it cannot be watched.
 	Table_TABLE_LINEAGE Table = 7
+	// GroupRecord by group id. GetRecords also finds a group that is not removed by its namespace and name.
+	Table_TABLE_GROUPS Table = 8
 )
 
 // Enum value maps for Table.
@@ -58,6 +60,7 @@ var (
 		5: "TABLE_FUNCTIONS",
 		6: "TABLE_KEYS",
 		7: "TABLE_LINEAGE",
+		8: "TABLE_GROUPS",
 	}
 	Table_value = map[string]int32{
 		"TABLE_UNSPECIFIED": 0,
@@ -68,6 +71,7 @@ var (
 		"TABLE_FUNCTIONS":   5,
 		"TABLE_KEYS":        6,
 		"TABLE_LINEAGE":     7,
+		"TABLE_GROUPS":      8,
 	}
 )
 
@@ -664,7 +668,7 @@ func (x PutKey_Condition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PutKey_Condition.Descriptor instead.
 func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29, 0}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // RecordKey is the key of a record, or a prefix of keys.
@@ -672,7 +676,7 @@ type RecordKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The table.
 	Table Table `protobuf:"varint,1,opt,name=table,proto3,enum=mobula.v1.Table" json:"table,omitempty"`
-	// Node, job, actor or task id, 16 bytes; for TABLE_FUNCTIONS the job.
+	// Node, job, actor, task or group id, 16 bytes; for TABLE_FUNCTIONS the job.
 	Id []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Namespace of a name or key.
 	Namespace string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -754,6 +758,7 @@ type Record struct {
 	//	*Record_Function
 	//	*Record_Key
 	//	*Record_Lineage
+	//	*Record_Group
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -859,6 +864,15 @@ func (x *Record) GetLineage() *LineageRecord {
 	return nil
 }
 
+func (x *Record) GetGroup() *GroupRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_Group); ok {
+			return x.Group
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -898,6 +912,11 @@ type Record_Lineage struct {
 	Lineage *LineageRecord `protobuf:"bytes,7,opt,name=lineage,proto3,oneof"`
 }
 
+type Record_Group struct {
+	// A placement group.
+	Group *GroupRecord `protobuf:"bytes,8,opt,name=group,proto3,oneof"`
+}
+
 func (*Record_Node) isRecord_Kind() {}
 
 func (*Record_Job) isRecord_Kind() {}
@@ -911,6 +930,8 @@ func (*Record_Function) isRecord_Kind() {}
 func (*Record_Key) isRecord_Kind() {}
 
 func (*Record_Lineage) isRecord_Kind() {}
+
+func (*Record_Group) isRecord_Kind() {}
 
 // NodeRef identifies one epoch of a node. A node that restarts in its directory keeps its id and gets a higher epoch.
 type NodeRef struct {
@@ -2246,8 +2267,354 @@ func (x *StoredCode) GetAliases() []byte {
 	return nil
 }
 
-// DetachedGroup says how to take over a detached placement group from its owner node. It is the value of a key in the namespace
-// "mobula.dev/detached-groups".
+// GroupRecord is one placement group.
+type GroupRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group, 16 bytes.
+	GroupId []byte `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The job that created it, 16 bytes. It is empty if that is not known.
+	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The namespace of that job.
+	Namespace string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Its name; empty if it has none.
+	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether it outlives its job.
+	Detached bool `protobuf:"varint,5,opt,name=detached,proto3" json:"detached,omitempty"`
+	// Whether it stays after the driver's exit, until its job is no longer open.
+	OutlivesDriver bool `protobuf:"varint,6,opt,name=outlives_driver,json=outlivesDriver,proto3" json:"outlives_driver,omitempty"`
+	// An encoded CreatePlacementGroup with its bundles and its strategy, at most 768 KiB. It is empty if the group was removed before it was
+	// recorded. The control plane does not read it.
+	Request []byte `protobuf:"bytes,7,opt,name=request,proto3" json:"request,omitempty"`
+	// The priority of its job.
+	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
+	// The node on which it was created. It is absent if that is not known.
+	Creator *NodeRef `protobuf:"bytes,9,opt,name=creator,proto3" json:"creator,omitempty"`
+	// Whether an actor has created it. The group then becomes an orphan when the creator's node dies.
+	CreatedByActor bool `protobuf:"varint,10,opt,name=created_by_actor,json=createdByActor,proto3" json:"created_by_actor,omitempty"`
+	// The node that finds nodes for its bundles. It changes only when that node dies, and is absent while no node can take over.
+	Manager *NodeRef `protobuf:"bytes,11,opt,name=manager,proto3" json:"manager,omitempty"`
+	// The number of the latest update by a manager. A new manager continues the count.
+	Update uint64 `protobuf:"varint,12,opt,name=update,proto3" json:"update,omitempty"`
+	// The live nodes that have bundles, or are asked to reserve them.
+	Hosts []*GroupHost `protobuf:"bytes,13,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// Why some bundles have no node, for display; at most 4 KiB.
+	Reason string `protobuf:"bytes,14,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Whether its creator has died. The manager removes the group once no work is left in it.
+	Orphaned bool `protobuf:"varint,15,opt,name=orphaned,proto3" json:"orphaned,omitempty"`
+	// Whether it was removed. That is final.
+	Removed bool `protobuf:"varint,16,opt,name=removed,proto3" json:"removed,omitempty"`
+	// The revision of the record's latest change.
+	Revision      uint64 `protobuf:"varint,17,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupRecord) Reset() {
+	*x = GroupRecord{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupRecord) ProtoMessage() {}
+
+func (x *GroupRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
+func (*GroupRecord) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *GroupRecord) GetGroupId() []byte {
+	if x != nil {
+		return x.GroupId
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *GroupRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GroupRecord) GetDetached() bool {
+	if x != nil {
+		return x.Detached
+	}
+	return false
+}
+
+func (x *GroupRecord) GetOutlivesDriver() bool {
+	if x != nil {
+		return x.OutlivesDriver
+	}
+	return false
+}
+
+func (x *GroupRecord) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetPriority() int32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetCreator() *NodeRef {
+	if x != nil {
+		return x.Creator
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetCreatedByActor() bool {
+	if x != nil {
+		return x.CreatedByActor
+	}
+	return false
+}
+
+func (x *GroupRecord) GetManager() *NodeRef {
+	if x != nil {
+		return x.Manager
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetUpdate() uint64 {
+	if x != nil {
+		return x.Update
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetHosts() []*GroupHost {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *GroupRecord) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *GroupRecord) GetOrphaned() bool {
+	if x != nil {
+		return x.Orphaned
+	}
+	return false
+}
+
+func (x *GroupRecord) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *GroupRecord) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// GroupHost is some bundles of a placement group that one node reserves together. A node may have several, of which at most one is not ready.
+type GroupHost struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node.
+	Node *NodeRef `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The indexes of its bundles.
+	Bundles []uint32 `protobuf:"varint,2,rep,packed,name=bundles,proto3" json:"bundles,omitempty"`
+	// The GroupRecord.update that has first listed these bundles on this node. It identifies the reservation.
+	Since uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
+	// Whether work may run in the bundles. Until then, the manager may still take them back.
+	Ready bool `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"`
+	// How long the bundles may wait for running tasks to finish. With 0, the node waits only a few seconds.
+	WaitNs        int64 `protobuf:"varint,5,opt,name=wait_ns,json=waitNs,proto3" json:"wait_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupHost) Reset() {
+	*x = GroupHost{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupHost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupHost) ProtoMessage() {}
+
+func (x *GroupHost) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupHost.ProtoReflect.Descriptor instead.
+func (*GroupHost) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *GroupHost) GetNode() *NodeRef {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *GroupHost) GetBundles() []uint32 {
+	if x != nil {
+		return x.Bundles
+	}
+	return nil
+}
+
+func (x *GroupHost) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *GroupHost) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *GroupHost) GetWaitNs() int64 {
+	if x != nil {
+		return x.WaitNs
+	}
+	return 0
+}
+
+// GroupAnswer tells the manager of a placement group whether a node has reserved its bundles.
+type GroupAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group, 16 bytes.
+	GroupId []byte `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The node that answers.
+	Node *NodeRef `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// The GroupHost.since of the request.
+	Since uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
+	// Why the node has not reserved the bundles; empty if it has. At most 4 KiB.
+	Refusal       string `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupAnswer) Reset() {
+	*x = GroupAnswer{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupAnswer) ProtoMessage() {}
+
+func (x *GroupAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupAnswer.ProtoReflect.Descriptor instead.
+func (*GroupAnswer) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *GroupAnswer) GetGroupId() []byte {
+	if x != nil {
+		return x.GroupId
+	}
+	return nil
+}
+
+func (x *GroupAnswer) GetNode() *NodeRef {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *GroupAnswer) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *GroupAnswer) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+// DetachedGroup is how version 0.2.0 and earlier have stored a detached placement group, as the value of a key in the namespace
+// "mobula.dev/detached-groups". The state machine converts such a key into a GroupRecord.
 type DetachedGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The request that created the group.
@@ -2258,7 +2625,7 @@ type DetachedGroup struct {
 	Owner *NodeRef `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The node of each bundle, 16 bytes each. It is empty until all bundles have been reserved.
 	BundleNodes [][]byte `protobuf:"bytes,4,rep,name=bundle_nodes,json=bundleNodes,proto3" json:"bundle_nodes,omitempty"`
-	// Version 0.2.0 has stored this instead of request if a bundle has a label selector. Nodes only read it.
+	// Version 0.2.0 has stored this instead of request if a bundle has a label selector.
 	RequestWithSelectors *CreatePlacementGroup `protobuf:"bytes,5,opt,name=request_with_selectors,json=requestWithSelectors,proto3" json:"request_with_selectors,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -2266,7 +2633,7 @@ type DetachedGroup struct {
 
 func (x *DetachedGroup) Reset() {
 	*x = DetachedGroup{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2278,7 +2645,7 @@ func (x *DetachedGroup) String() string {
 func (*DetachedGroup) ProtoMessage() {}
 
 func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2291,7 +2658,7 @@ func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedGroup.ProtoReflect.Descriptor instead.
 func (*DetachedGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DetachedGroup) GetRequest() *CreatePlacementGroup {
@@ -2344,7 +2711,7 @@ type LineageRecord struct {
 
 func (x *LineageRecord) Reset() {
 	*x = LineageRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2723,7 @@ func (x *LineageRecord) String() string {
 func (*LineageRecord) ProtoMessage() {}
 
 func (x *LineageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2736,7 @@ func (x *LineageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageRecord.ProtoReflect.Descriptor instead.
 func (*LineageRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LineageRecord) GetTaskId() []byte {
@@ -2424,6 +2791,11 @@ type Command struct {
 	//	*Command_Adopt
 	//	*Command_Mirror
 	//	*Command_InheritActor
+	//	*Command_CreateGroup
+	//	*Command_UpdateGroup
+	//	*Command_AnswerGroup
+	//	*Command_KeepGroup
+	//	*Command_RemoveGroup
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2431,7 +2803,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2443,7 +2815,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2456,7 +2828,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Command) GetSequence() uint64 {
@@ -2662,6 +3034,51 @@ func (x *Command) GetInheritActor() *InheritActor {
 	return nil
 }
 
+func (x *Command) GetCreateGroup() *GroupRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreateGroup); ok {
+			return x.CreateGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUpdateGroup() *GroupRecord {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdateGroup); ok {
+			return x.UpdateGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAnswerGroup() *GroupAnswer {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AnswerGroup); ok {
+			return x.AnswerGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetKeepGroup() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_KeepGroup); ok {
+			return x.KeepGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveGroup() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveGroup); ok {
+			return x.RemoveGroup
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -2771,6 +3188,33 @@ type Command_InheritActor struct {
 	InheritActor *InheritActor `protobuf:"bytes,22,opt,name=inherit_actor,json=inheritActor,proto3,oneof"`
 }
 
+type Command_CreateGroup struct {
+	// Records a placement group and claims its name, with the creator as its manager. The fields after created_by_actor are ignored.
+	// The name of another group is refused as CONFLICT.
+	CreateGroup *GroupRecord `protobuf:"bytes,23,opt,name=create_group,json=createGroup,proto3,oneof"`
+}
+
+type Command_UpdateGroup struct {
+	// Replaces the update, hosts, reason and orphaned of a group. Hosts that are not alive are left out. The command is refused unless it names
+	// the group's manager.
+	UpdateGroup *GroupRecord `protobuf:"bytes,24,opt,name=update_group,json=updateGroup,proto3,oneof"`
+}
+
+type Command_AnswerGroup struct {
+	// Sends a host's answer to the group's manager, as an effect.
+	AnswerGroup *GroupAnswer `protobuf:"bytes,25,opt,name=answer_group,json=answerGroup,proto3,oneof"`
+}
+
+type Command_KeepGroup struct {
+	// Sets outlives_driver for the group with this id, because an actor that outlives the driver is created in it.
+	KeepGroup []byte `protobuf:"bytes,26,opt,name=keep_group,json=keepGroup,proto3,oneof"`
+}
+
+type Command_RemoveGroup struct {
+	// Removes the group with this id, and frees its name. A group that is not recorded yet can then never be recorded.
+	RemoveGroup []byte `protobuf:"bytes,27,opt,name=remove_group,json=removeGroup,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Kind() {}
 
 func (*Command_DrainNode) isCommand_Kind() {}
@@ -2813,6 +3257,16 @@ func (*Command_Mirror) isCommand_Kind() {}
 
 func (*Command_InheritActor) isCommand_Kind() {}
 
+func (*Command_CreateGroup) isCommand_Kind() {}
+
+func (*Command_UpdateGroup) isCommand_Kind() {}
+
+func (*Command_AnswerGroup) isCommand_Kind() {}
+
+func (*Command_KeepGroup) isCommand_Kind() {}
+
+func (*Command_RemoveGroup) isCommand_Kind() {}
+
 // RegisterNode starts an epoch of a node. If an older epoch of the node is still alive, it dies: its jobs fail and its actors are dead.
 type RegisterNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2837,7 +3291,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2849,7 +3303,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2862,7 +3316,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegisterNode) GetRef() *NodeRef {
@@ -2927,7 +3381,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2939,7 +3393,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2952,7 +3406,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DrainNode) GetRef() *NodeRef {
@@ -2982,7 +3436,7 @@ type MarkNodeDead struct {
 
 func (x *MarkNodeDead) Reset() {
 	*x = MarkNodeDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2994,7 +3448,7 @@ func (x *MarkNodeDead) String() string {
 func (*MarkNodeDead) ProtoMessage() {}
 
 func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3007,7 +3461,7 @@ func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDead.ProtoReflect.Descriptor instead.
 func (*MarkNodeDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MarkNodeDead) GetRef() *NodeRef {
@@ -3045,7 +3499,7 @@ type StartJob struct {
 
 func (x *StartJob) Reset() {
 	*x = StartJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3511,7 @@ func (x *StartJob) String() string {
 func (*StartJob) ProtoMessage() {}
 
 func (x *StartJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3524,7 @@ func (x *StartJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
 func (*StartJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StartJob) GetJobId() []byte {
@@ -3131,7 +3585,7 @@ type FinishJob struct {
 
 func (x *FinishJob) Reset() {
 	*x = FinishJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3597,7 @@ func (x *FinishJob) String() string {
 func (*FinishJob) ProtoMessage() {}
 
 func (x *FinishJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3610,7 @@ func (x *FinishJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJob.ProtoReflect.Descriptor instead.
 func (*FinishJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FinishJob) GetJobId() []byte {
@@ -3212,7 +3666,7 @@ type CreateActor struct {
 
 func (x *CreateActor) Reset() {
 	*x = CreateActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3224,7 +3678,7 @@ func (x *CreateActor) String() string {
 func (*CreateActor) ProtoMessage() {}
 
 func (x *CreateActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3237,7 +3691,7 @@ func (x *CreateActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateActor.ProtoReflect.Descriptor instead.
 func (*CreateActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreateActor) GetActorId() []byte {
@@ -3336,7 +3790,7 @@ type MarkActorAlive struct {
 
 func (x *MarkActorAlive) Reset() {
 	*x = MarkActorAlive{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3348,7 +3802,7 @@ func (x *MarkActorAlive) String() string {
 func (*MarkActorAlive) ProtoMessage() {}
 
 func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3361,7 +3815,7 @@ func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorAlive.ProtoReflect.Descriptor instead.
 func (*MarkActorAlive) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MarkActorAlive) GetActorId() []byte {
@@ -3417,7 +3871,7 @@ type MarkActorDead struct {
 
 func (x *MarkActorDead) Reset() {
 	*x = MarkActorDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +3883,7 @@ func (x *MarkActorDead) String() string {
 func (*MarkActorDead) ProtoMessage() {}
 
 func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +3896,7 @@ func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorDead.ProtoReflect.Descriptor instead.
 func (*MarkActorDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MarkActorDead) GetActorId() []byte {
@@ -3488,7 +3942,7 @@ type EndActor struct {
 
 func (x *EndActor) Reset() {
 	*x = EndActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3500,7 +3954,7 @@ func (x *EndActor) String() string {
 func (*EndActor) ProtoMessage() {}
 
 func (x *EndActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3967,7 @@ func (x *EndActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActor.ProtoReflect.Descriptor instead.
 func (*EndActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EndActor) GetActorId() []byte {
@@ -3549,7 +4003,7 @@ type PutFunctions struct {
 
 func (x *PutFunctions) Reset() {
 	*x = PutFunctions{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +4015,7 @@ func (x *PutFunctions) String() string {
 func (*PutFunctions) ProtoMessage() {}
 
 func (x *PutFunctions) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +4028,7 @@ func (x *PutFunctions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFunctions.ProtoReflect.Descriptor instead.
 func (*PutFunctions) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutFunctions) GetFunctions() []*FunctionRecord {
@@ -3605,7 +4059,7 @@ type PutKey struct {
 
 func (x *PutKey) Reset() {
 	*x = PutKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3617,7 +4071,7 @@ func (x *PutKey) String() string {
 func (*PutKey) ProtoMessage() {}
 
 func (x *PutKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3630,7 +4084,7 @@ func (x *PutKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKey.ProtoReflect.Descriptor instead.
 func (*PutKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PutKey) GetNamespace() string {
@@ -3690,7 +4144,7 @@ type DeleteKey struct {
 
 func (x *DeleteKey) Reset() {
 	*x = DeleteKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +4156,7 @@ func (x *DeleteKey) String() string {
 func (*DeleteKey) ProtoMessage() {}
 
 func (x *DeleteKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +4169,7 @@ func (x *DeleteKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKey.ProtoReflect.Descriptor instead.
 func (*DeleteKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteKey) GetNamespace() string {
@@ -3759,7 +4213,7 @@ type InheritActor struct {
 
 func (x *InheritActor) Reset() {
 	*x = InheritActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4225,7 @@ func (x *InheritActor) String() string {
 func (*InheritActor) ProtoMessage() {}
 
 func (x *InheritActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4238,7 @@ func (x *InheritActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
 func (*InheritActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *InheritActor) GetActorId() []byte {
@@ -3833,7 +4287,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3845,7 +4299,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3858,7 +4312,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -3879,7 +4333,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +4345,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +4358,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -3927,7 +4381,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3939,7 +4393,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3952,7 +4406,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -4002,7 +4456,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4014,7 +4468,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4027,7 +4481,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -4118,7 +4572,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4130,7 +4584,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4143,7 +4597,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -4170,7 +4624,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4636,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4649,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -4243,7 +4697,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4255,7 +4709,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4268,7 +4722,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -4312,7 +4766,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4778,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4791,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -4365,7 +4819,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4831,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4844,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -4413,7 +4867,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4879,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4892,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -4470,7 +4924,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4936,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4949,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -4536,7 +4990,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +5002,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +5015,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -4619,7 +5073,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +5085,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +5098,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -4728,7 +5182,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +5194,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +5207,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -4795,7 +5249,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +5261,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +5274,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -4846,7 +5300,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4858,7 +5312,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4871,7 +5325,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -4909,6 +5363,7 @@ type Effect struct {
 	//	*Effect_Drain
 	//	*Effect_EndActor
 	//	*Effect_EndJob
+	//	*Effect_GroupAnswer
 	Kind          isEffect_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4916,7 +5371,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4928,7 +5383,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4941,7 +5396,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -4992,6 +5447,15 @@ func (x *Effect) GetEndJob() *EndJobEffect {
 	return nil
 }
 
+func (x *Effect) GetGroupAnswer() *GroupAnswer {
+	if x != nil {
+		if x, ok := x.Kind.(*Effect_GroupAnswer); ok {
+			return x.GroupAnswer
+		}
+	}
+	return nil
+}
+
 type isEffect_Kind interface {
 	isEffect_Kind()
 }
@@ -5011,11 +5475,18 @@ type Effect_EndJob struct {
 	EndJob *EndJobEffect `protobuf:"bytes,5,opt,name=end_job,json=endJob,proto3,oneof"`
 }
 
+type Effect_GroupAnswer struct {
+	// Continue to place a group that the node manages.
+	GroupAnswer *GroupAnswer `protobuf:"bytes,6,opt,name=group_answer,json=groupAnswer,proto3,oneof"`
+}
+
 func (*Effect_Drain) isEffect_Kind() {}
 
 func (*Effect_EndActor) isEffect_Kind() {}
 
 func (*Effect_EndJob) isEffect_Kind() {}
+
+func (*Effect_GroupAnswer) isEffect_Kind() {}
 
 // DrainEffect tells a node to accept no new work.
 type DrainEffect struct {
@@ -5028,7 +5499,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5511,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5524,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -5078,7 +5549,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5561,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5574,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -5138,7 +5609,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5150,7 +5621,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5163,7 +5634,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -5190,7 +5661,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5673,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5686,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -5261,7 +5732,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5273,7 +5744,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5286,7 +5757,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -5341,7 +5812,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5353,7 +5824,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5366,7 +5837,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -5467,7 +5938,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5479,7 +5950,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5492,7 +5963,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -5631,7 +6102,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5643,7 +6114,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5656,7 +6127,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -5684,7 +6155,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5696,7 +6167,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5709,7 +6180,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -5730,7 +6201,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5742,7 +6213,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5755,7 +6226,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -5778,7 +6249,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5790,7 +6261,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5803,7 +6274,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -5833,7 +6304,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5845,7 +6316,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5858,7 +6329,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -5899,7 +6370,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5911,7 +6382,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5924,7 +6395,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5991,7 +6462,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6003,7 +6474,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6016,7 +6487,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -6059,7 +6530,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6542,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6555,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -6133,7 +6604,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6145,7 +6616,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6158,7 +6629,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -6206,7 +6677,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6218,7 +6689,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6231,7 +6702,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -6273,7 +6744,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6285,7 +6756,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6298,7 +6769,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -6319,7 +6790,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6802,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6815,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -6367,7 +6838,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6379,7 +6850,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6392,7 +6863,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -6436,7 +6907,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6448,7 +6919,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6461,7 +6932,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -6542,7 +7013,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6554,7 +7025,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6567,7 +7038,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -6604,7 +7075,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6616,7 +7087,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6629,7 +7100,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -6671,7 +7142,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +7154,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +7167,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -6759,7 +7230,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6771,7 +7242,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6784,7 +7255,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -6811,7 +7282,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6823,7 +7294,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6836,7 +7307,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -6896,7 +7367,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6908,7 +7379,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6921,7 +7392,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -7000,7 +7471,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7012,7 +7483,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7025,7 +7496,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -7064,7 +7535,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7076,7 +7547,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7089,7 +7560,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -7137,7 +7608,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7149,7 +7620,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7162,7 +7633,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 // GetLoadsResponse has a row for each node that sends heartbeats.
@@ -7176,7 +7647,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7659,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +7672,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -7228,7 +7699,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7240,7 +7711,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7253,7 +7724,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -7303,7 +7774,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7315,7 +7786,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7328,7 +7799,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -7381,7 +7852,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7393,7 +7864,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7406,7 +7877,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -7441,7 +7912,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7453,7 +7924,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7466,7 +7937,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -7487,7 +7958,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7499,7 +7970,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7512,7 +7983,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -7531,7 +8002,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x05table\x18\x01 \x01(\x0e2\x10.mobula.v1.TableR\x05table\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04name\x18\x04 \x01(\tR\x04name\"\xdd\x02\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\"\x8d\x03\n" +
 	"\x06Record\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordH\x00R\x04node\x12(\n" +
 	"\x03job\x18\x02 \x01(\v2\x14.mobula.v1.JobRecordH\x00R\x03job\x12.\n" +
@@ -7539,7 +8010,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\v2\x15.mobula.v1.NameRecordH\x00R\x04name\x127\n" +
 	"\bfunction\x18\x05 \x01(\v2\x19.mobula.v1.FunctionRecordH\x00R\bfunction\x12(\n" +
 	"\x03key\x18\x06 \x01(\v2\x14.mobula.v1.KeyRecordH\x00R\x03key\x124\n" +
-	"\alineage\x18\a \x01(\v2\x18.mobula.v1.LineageRecordH\x00R\alineageB\x06\n" +
+	"\alineage\x18\a \x01(\v2\x18.mobula.v1.LineageRecordH\x00R\alineage\x12.\n" +
+	"\x05group\x18\b \x01(\v2\x16.mobula.v1.GroupRecordH\x00R\x05groupB\x06\n" +
 	"\x04kind\"8\n" +
 	"\aNodeRef\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x14\n" +
@@ -7650,7 +8122,37 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aaliases\x18\x04 \x01(\fR\aaliases\"\x8c\x02\n" +
+	"\aaliases\x18\x04 \x01(\fR\aaliases\"\xa0\x04\n" +
+	"\vGroupRecord\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\fR\agroupId\x12\x15\n" +
+	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x1c\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x1a\n" +
+	"\bdetached\x18\x05 \x01(\bR\bdetached\x12'\n" +
+	"\x0foutlives_driver\x18\x06 \x01(\bR\x0eoutlivesDriver\x12\x18\n" +
+	"\arequest\x18\a \x01(\fR\arequest\x12\x1a\n" +
+	"\bpriority\x18\b \x01(\x11R\bpriority\x12,\n" +
+	"\acreator\x18\t \x01(\v2\x12.mobula.v1.NodeRefR\acreator\x12(\n" +
+	"\x10created_by_actor\x18\n" +
+	" \x01(\bR\x0ecreatedByActor\x12,\n" +
+	"\amanager\x18\v \x01(\v2\x12.mobula.v1.NodeRefR\amanager\x12\x16\n" +
+	"\x06update\x18\f \x01(\x04R\x06update\x12*\n" +
+	"\x05hosts\x18\r \x03(\v2\x14.mobula.v1.GroupHostR\x05hosts\x12\x16\n" +
+	"\x06reason\x18\x0e \x01(\tR\x06reason\x12\x1a\n" +
+	"\borphaned\x18\x0f \x01(\bR\borphaned\x12\x18\n" +
+	"\aremoved\x18\x10 \x01(\bR\aremoved\x12\x1a\n" +
+	"\brevision\x18\x11 \x01(\x04R\brevision\"\x92\x01\n" +
+	"\tGroupHost\x12&\n" +
+	"\x04node\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12\x18\n" +
+	"\abundles\x18\x02 \x03(\rR\abundles\x12\x14\n" +
+	"\x05since\x18\x03 \x01(\x04R\x05since\x12\x14\n" +
+	"\x05ready\x18\x04 \x01(\bR\x05ready\x12\x17\n" +
+	"\await_ns\x18\x05 \x01(\x03R\x06waitNs\"\x80\x01\n" +
+	"\vGroupAnswer\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\fR\agroupId\x12&\n" +
+	"\x04node\x18\x02 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12\x14\n" +
+	"\x05since\x18\x03 \x01(\x04R\x05since\x12\x18\n" +
+	"\arefusal\x18\x04 \x01(\tR\arefusal\"\x8c\x02\n" +
 	"\rDetachedGroup\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\arequest\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12(\n" +
@@ -7660,7 +8162,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xd7\t\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xd4\v\n" +
 	"\aCommand\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12>\n" +
 	"\rregister_node\x18\x02 \x01(\v2\x17.mobula.v1.RegisterNodeH\x00R\fregisterNode\x125\n" +
@@ -7691,7 +8193,13 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x05split\x18\x13 \x01(\v2\x10.mobula.v1.SplitH\x00R\x05split\x12(\n" +
 	"\x05adopt\x18\x14 \x01(\v2\x10.mobula.v1.AdoptH\x00R\x05adopt\x12+\n" +
 	"\x06mirror\x18\x15 \x01(\v2\x11.mobula.v1.MirrorH\x00R\x06mirror\x12>\n" +
-	"\rinherit_actor\x18\x16 \x01(\v2\x17.mobula.v1.InheritActorH\x00R\finheritActorB\x06\n" +
+	"\rinherit_actor\x18\x16 \x01(\v2\x17.mobula.v1.InheritActorH\x00R\finheritActor\x12;\n" +
+	"\fcreate_group\x18\x17 \x01(\v2\x16.mobula.v1.GroupRecordH\x00R\vcreateGroup\x12;\n" +
+	"\fupdate_group\x18\x18 \x01(\v2\x16.mobula.v1.GroupRecordH\x00R\vupdateGroup\x12;\n" +
+	"\fanswer_group\x18\x19 \x01(\v2\x16.mobula.v1.GroupAnswerH\x00R\vanswerGroup\x12\x1f\n" +
+	"\n" +
+	"keep_group\x18\x1a \x01(\fH\x00R\tkeepGroup\x12#\n" +
+	"\fremove_group\x18\x1b \x01(\fH\x00R\vremoveGroupB\x06\n" +
 	"\x04kind\"\xf3\x01\n" +
 	"\fRegisterNode\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12\x18\n" +
@@ -7848,13 +8356,14 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12 \n" +
 	"\ftime_unix_ns\x18\x02 \x01(\x03R\n" +
 	"timeUnixNs\x12*\n" +
-	"\abatches\x18\x03 \x03(\v2\x10.mobula.v1.BatchR\abatches\"\xe6\x01\n" +
+	"\abatches\x18\x03 \x03(\v2\x10.mobula.v1.BatchR\abatches\"\xa3\x02\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12.\n" +
 	"\x05drain\x18\x03 \x01(\v2\x16.mobula.v1.DrainEffectH\x00R\x05drain\x128\n" +
 	"\tend_actor\x18\x04 \x01(\v2\x19.mobula.v1.EndActorEffectH\x00R\bendActor\x122\n" +
-	"\aend_job\x18\x05 \x01(\v2\x17.mobula.v1.EndJobEffectH\x00R\x06endJobB\x06\n" +
+	"\aend_job\x18\x05 \x01(\v2\x17.mobula.v1.EndJobEffectH\x00R\x06endJob\x12;\n" +
+	"\fgroup_answer\x18\x06 \x01(\v2\x16.mobula.v1.GroupAnswerH\x00R\vgroupAnswerB\x06\n" +
 	"\x04kind\"%\n" +
 	"\vDrainEffect\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"e\n" +
@@ -8019,7 +8528,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\fRenewRequest\x12'\n" +
 	"\x0fsigning_request\x18\x01 \x01(\fR\x0esigningRequest\"1\n" +
 	"\rRenewResponse\x12 \n" +
-	"\vcertificate\x18\x01 \x01(\fR\vcertificate*\x9a\x01\n" +
+	"\vcertificate\x18\x01 \x01(\fR\vcertificate*\xac\x01\n" +
 	"\x05Table\x12\x15\n" +
 	"\x11TABLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vTABLE_NODES\x10\x01\x12\x0e\n" +
@@ -8030,7 +8539,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x0fTABLE_FUNCTIONS\x10\x05\x12\x0e\n" +
 	"\n" +
 	"TABLE_KEYS\x10\x06\x12\x11\n" +
-	"\rTABLE_LINEAGE\x10\a*\xa8\x02\n" +
+	"\rTABLE_LINEAGE\x10\a\x12\x10\n" +
+	"\fTABLE_GROUPS\x10\b*\xa8\x02\n" +
 	"\tCauseKind\x12\x1a\n" +
 	"\x16CAUSE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11CAUSE_KIND_EXITED\x10\x01\x12\x15\n" +
@@ -8119,7 +8629,7 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -8147,78 +8657,81 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(*Will)(nil),                  // 23: mobula.v1.Will
 	(*DetachedActor)(nil),         // 24: mobula.v1.DetachedActor
 	(*StoredCode)(nil),            // 25: mobula.v1.StoredCode
-	(*DetachedGroup)(nil),         // 26: mobula.v1.DetachedGroup
-	(*LineageRecord)(nil),         // 27: mobula.v1.LineageRecord
-	(*Command)(nil),               // 28: mobula.v1.Command
-	(*RegisterNode)(nil),          // 29: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 30: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 31: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 32: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 33: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 34: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 35: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 36: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 37: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 38: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 39: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 40: mobula.v1.DeleteKey
-	(*InheritActor)(nil),          // 41: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 42: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 43: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 44: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 45: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 46: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 47: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 48: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 49: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 50: mobula.v1.SetLayout
-	(*Split)(nil),                 // 51: mobula.v1.Split
-	(*Adopt)(nil),                 // 52: mobula.v1.Adopt
-	(*Mirror)(nil),                // 53: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 54: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 55: mobula.v1.Batch
-	(*BatchResult)(nil),           // 56: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 57: mobula.v1.LogEntry
-	(*Effect)(nil),                // 58: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 59: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 60: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 61: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 62: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 63: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 64: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 65: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 66: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 67: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 68: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 69: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 70: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 71: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 72: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 73: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 74: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 75: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 76: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 77: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 78: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 79: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 80: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 81: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 82: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 83: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 84: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 85: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 86: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 87: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 88: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 89: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 90: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 91: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 92: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 93: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 94: mobula.v1.RenewResponse
-	(Language)(0),                 // 95: mobula.v1.Language
-	(*CreatePlacementGroup)(nil),  // 96: mobula.v1.CreatePlacementGroup
-	(PlacementGroupStrategy)(0),   // 97: mobula.v1.PlacementGroupStrategy
+	(*GroupRecord)(nil),           // 26: mobula.v1.GroupRecord
+	(*GroupHost)(nil),             // 27: mobula.v1.GroupHost
+	(*GroupAnswer)(nil),           // 28: mobula.v1.GroupAnswer
+	(*DetachedGroup)(nil),         // 29: mobula.v1.DetachedGroup
+	(*LineageRecord)(nil),         // 30: mobula.v1.LineageRecord
+	(*Command)(nil),               // 31: mobula.v1.Command
+	(*RegisterNode)(nil),          // 32: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 33: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 34: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 35: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 36: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 37: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 38: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 39: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 40: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 41: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 42: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 43: mobula.v1.DeleteKey
+	(*InheritActor)(nil),          // 44: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 45: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 46: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 47: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 48: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 49: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 50: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 51: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 52: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 53: mobula.v1.SetLayout
+	(*Split)(nil),                 // 54: mobula.v1.Split
+	(*Adopt)(nil),                 // 55: mobula.v1.Adopt
+	(*Mirror)(nil),                // 56: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 57: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 58: mobula.v1.Batch
+	(*BatchResult)(nil),           // 59: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 60: mobula.v1.LogEntry
+	(*Effect)(nil),                // 61: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 62: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 63: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 64: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 65: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 66: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 67: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 68: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 69: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 70: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 71: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 72: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 73: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 74: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 75: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 76: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 77: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 78: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 79: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 80: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 81: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 82: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 83: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 84: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 85: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 86: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 87: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 88: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 89: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 90: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 91: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 92: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 93: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 94: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 95: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 96: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 97: mobula.v1.RenewResponse
+	(Language)(0),                 // 98: mobula.v1.Language
+	(*CreatePlacementGroup)(nil),  // 99: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 100: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
@@ -8228,157 +8741,167 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	20,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
 	21,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
 	22,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	27,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
-	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
-	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
-	15,  // 10: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
-	12,  // 11: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
-	2,   // 12: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
-	14,  // 13: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
-	16,  // 14: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
-	13,  // 15: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
-	3,   // 16: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	95,  // 17: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
-	12,  // 18: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
-	13,  // 19: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
-	4,   // 20: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
-	12,  // 21: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
-	13,  // 22: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
-	12,  // 23: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
-	19,  // 24: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	95,  // 25: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	25,  // 26: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
-	96,  // 27: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	12,  // 28: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	96,  // 29: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	29,  // 30: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	30,  // 31: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	31,  // 32: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	32,  // 33: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	33,  // 34: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	34,  // 35: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	35,  // 36: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	36,  // 37: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	37,  // 38: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	38,  // 39: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	39,  // 40: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	40,  // 41: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	42,  // 42: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	43,  // 43: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	44,  // 44: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	46,  // 45: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	50,  // 46: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	51,  // 47: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	52,  // 48: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	53,  // 49: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	41,  // 50: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	12,  // 51: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 52: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	16,  // 53: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 54: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 55: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 56: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	95,  // 57: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 58: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 59: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 60: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 61: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 62: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 63: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	21,  // 64: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 65: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 66: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	27,  // 67: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 68: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	45,  // 69: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 70: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	47,  // 71: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	49,  // 72: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	48,  // 73: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	65,  // 74: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 75: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	45,  // 76: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 77: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	28,  // 78: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	12,  // 79: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	54,  // 80: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	55,  // 81: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 82: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	59,  // 83: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	60,  // 84: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	61,  // 85: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	54,  // 86: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	45,  // 87: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	48,  // 88: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	64,  // 89: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 90: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	62,  // 91: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	63,  // 92: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	58,  // 93: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	66,  // 94: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	75,  // 95: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	55,  // 96: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	56,  // 97: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 98: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 99: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 100: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 101: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 102: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 103: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 104: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	75,  // 105: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 106: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 107: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 108: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 109: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	58,  // 110: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	45,  // 111: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 112: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 113: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 114: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 115: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	16,  // 116: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	84,  // 117: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 118: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 119: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	86,  // 120: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	97,  // 121: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 122: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	16,  // 123: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	84,  // 124: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	90,  // 125: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 126: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 127: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 128: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	67,  // 129: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	69,  // 130: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	71,  // 131: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	73,  // 132: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	76,  // 133: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	78,  // 134: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	80,  // 135: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	82,  // 136: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	85,  // 137: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	88,  // 138: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	91,  // 139: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	93,  // 140: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	68,  // 141: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	70,  // 142: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	72,  // 143: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	74,  // 144: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	77,  // 145: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	79,  // 146: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	81,  // 147: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	83,  // 148: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	87,  // 149: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	89,  // 150: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	92,  // 151: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	94,  // 152: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	141, // [141:153] is the sub-list for method output_type
-	129, // [129:141] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	30,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	26,  // 8: mobula.v1.Record.group:type_name -> mobula.v1.GroupRecord
+	1,   // 9: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
+	12,  // 10: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
+	15,  // 11: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
+	12,  // 12: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
+	2,   // 13: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
+	14,  // 14: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
+	16,  // 15: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
+	13,  // 16: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
+	3,   // 17: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
+	98,  // 18: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	12,  // 19: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
+	13,  // 20: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
+	4,   // 21: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
+	12,  // 22: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
+	13,  // 23: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
+	12,  // 24: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
+	19,  // 25: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	98,  // 26: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	25,  // 27: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
+	12,  // 28: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
+	12,  // 29: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
+	27,  // 30: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
+	12,  // 31: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
+	12,  // 32: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
+	99,  // 33: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	12,  // 34: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	99,  // 35: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	32,  // 36: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	33,  // 37: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	34,  // 38: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	35,  // 39: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	36,  // 40: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	37,  // 41: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	38,  // 42: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	39,  // 43: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	40,  // 44: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	41,  // 45: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	42,  // 46: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	43,  // 47: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	45,  // 48: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	46,  // 49: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	47,  // 50: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	49,  // 51: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	53,  // 52: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	54,  // 53: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	55,  // 54: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	56,  // 55: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	44,  // 56: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	26,  // 57: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
+	26,  // 58: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
+	28,  // 59: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
+	12,  // 60: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 61: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	16,  // 62: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 63: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 64: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 65: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	98,  // 66: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 67: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 68: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 69: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 70: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 71: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 72: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	21,  // 73: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 74: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 75: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	30,  // 76: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 77: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	48,  // 78: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 79: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	50,  // 80: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	52,  // 81: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	51,  // 82: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	68,  // 83: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 84: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	48,  // 85: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 86: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	31,  // 87: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	12,  // 88: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	57,  // 89: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	58,  // 90: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 91: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	62,  // 92: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	63,  // 93: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	64,  // 94: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	28,  // 95: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
+	57,  // 96: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	48,  // 97: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	51,  // 98: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	67,  // 99: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 100: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	65,  // 101: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	66,  // 102: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	61,  // 103: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	69,  // 104: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	78,  // 105: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	58,  // 106: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	59,  // 107: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 108: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 109: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 110: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 111: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 112: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 113: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 114: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	78,  // 115: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 116: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 117: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 118: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 119: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	61,  // 120: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	48,  // 121: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 122: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 123: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 124: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 125: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	16,  // 126: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	87,  // 127: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 128: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 129: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	89,  // 130: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	100, // 131: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 132: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	16,  // 133: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	87,  // 134: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	93,  // 135: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 136: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 137: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 138: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	70,  // 139: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	72,  // 140: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	74,  // 141: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	76,  // 142: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	79,  // 143: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	81,  // 144: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	83,  // 145: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	85,  // 146: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	88,  // 147: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	91,  // 148: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	94,  // 149: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	96,  // 150: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	71,  // 151: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	73,  // 152: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	75,  // 153: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	77,  // 154: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	80,  // 155: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	82,  // 156: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	84,  // 157: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	86,  // 158: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	90,  // 159: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	92,  // 160: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	95,  // 161: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	97,  // 162: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	151, // [151:163] is the sub-list for method output_type
+	139, // [139:151] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -8396,8 +8919,9 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Record_Function)(nil),
 		(*Record_Key)(nil),
 		(*Record_Lineage)(nil),
+		(*Record_Group)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[18].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[21].OneofWrappers = []any{
 		(*Command_RegisterNode)(nil),
 		(*Command_DrainNode)(nil),
 		(*Command_MarkNodeDead)(nil),
@@ -8419,13 +8943,19 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_Adopt)(nil),
 		(*Command_Mirror)(nil),
 		(*Command_InheritActor)(nil),
+		(*Command_CreateGroup)(nil),
+		(*Command_UpdateGroup)(nil),
+		(*Command_AnswerGroup)(nil),
+		(*Command_KeepGroup)(nil),
+		(*Command_RemoveGroup)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[48].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[51].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
+		(*Effect_GroupAnswer)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[55].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[58].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -8434,14 +8964,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[63].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[66].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   85,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -2687,8 +2687,9 @@ type Vacancy struct {
 	// With `asks`: the receiver first returns the sender's tasks that wait for resources and have never started. Each of them gets a
 	// Result with the error UNSCHEDULABLE and NOT_EXECUTED.
 	Recall bool `protobuf:"varint,8,opt,name=recall,proto3" json:"recall,omitempty"`
-	// From the owner of a placement group, for actors: the receiver has a bundle for them, in which it must start them
-	// itself. `tasks` then counts only the capacity on the other nodes.
+	// Only nodes of version 0.2.0 use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	UseOwnBundles bool `protobuf:"varint,9,opt,name=use_own_bundles,json=useOwnBundles,proto3" json:"use_own_bundles,omitempty"`
 	// With `asks`: a reading of the sender's clock. The answer repeats it, so that the sender can measure the round trip.
 	AskedNs int64 `protobuf:"varint,10,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
@@ -2793,6 +2794,7 @@ func (x *Vacancy) GetRecall() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Vacancy) GetUseOwnBundles() bool {
 	if x != nil {
 		return x.UseOwnBundles
@@ -3913,7 +3915,9 @@ type CreatePlacementGroup struct {
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// Whether it outlives its job.
 	Detached bool `protobuf:"varint,5,opt,name=detached,proto3" json:"detached,omitempty"`
-	// Between nodes: how long the bundles may wait for running tasks to finish. With 0, the receiver waits only a few seconds.
+	// Only nodes of version 0.2.0 use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	WaitNs        int64 `protobuf:"varint,6,opt,name=wait_ns,json=waitNs,proto3" json:"wait_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3984,6 +3988,7 @@ func (x *CreatePlacementGroup) GetDetached() bool {
 	return false
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *CreatePlacementGroup) GetWaitNs() int64 {
 	if x != nil {
 		return x.WaitNs
@@ -4650,7 +4655,9 @@ type Reply struct {
 	NamedActors []*NamedActor `protobuf:"bytes,10,rep,name=named_actors,json=namedActors,proto3" json:"named_actors,omitempty"`
 	// Nanoseconds for which a StartPermit is valid, counted from before the query was sent.
 	PermitNs int64 `protobuf:"varint,11,opt,name=permit_ns,json=permitNs,proto3" json:"permit_ns,omitempty"`
-	// To the owner of a placement group: the labels of the node that has reserved bundles.
+	// Only nodes of version 0.2.0 use it.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	NodeLabels map[string]string `protobuf:"bytes,12,rep,name=node_labels,json=nodeLabels,proto3" json:"node_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The objects that a Reborrow may borrow, as concatenated ids.
 	ObjectIds []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
@@ -4769,6 +4776,7 @@ func (x *Reply) GetPermitNs() int64 {
 	return 0
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Reply) GetNodeLabels() map[string]string {
 	if x != nil {
 		return x.NodeLabels
@@ -6571,7 +6579,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xee\x03\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xf2\x03\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -6582,8 +6590,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"concurrent\x18\x06 \x01(\rR\n" +
 	"concurrent\x12\x18\n" +
 	"\aoverdue\x18\a \x01(\bR\aoverdue\x12\x16\n" +
-	"\x06recall\x18\b \x01(\bR\x06recall\x12&\n" +
-	"\x0fuse_own_bundles\x18\t \x01(\bR\ruseOwnBundles\x12\x19\n" +
+	"\x06recall\x18\b \x01(\bR\x06recall\x12*\n" +
+	"\x0fuse_own_bundles\x18\t \x01(\bB\x02\x18\x01R\ruseOwnBundles\x12\x19\n" +
 	"\basked_ns\x18\n" +
 	" \x01(\x03R\aaskedNs\x12\"\n" +
 	"\rround_trip_ns\x18\v \x01(\x03R\vroundTripNs\x12#\n" +
@@ -6697,14 +6705,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tdirectory\x18\x02 \x01(\bR\tdirectory\"=\n" +
 	"\tStateCall\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
-	"\arequest\x18\x02 \x01(\fR\arequest\"\xf9\x01\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\"\xfd\x01\n" +
 	"\x14CreatePlacementGroup\x12,\n" +
 	"\x12placement_group_id\x18\x01 \x01(\fR\x10placementGroupId\x12+\n" +
 	"\abundles\x18\x02 \x03(\v2\x11.mobula.v1.BundleR\abundles\x12=\n" +
 	"\bstrategy\x18\x03 \x01(\x0e2!.mobula.v1.PlacementGroupStrategyR\bstrategy\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x1a\n" +
-	"\bdetached\x18\x05 \x01(\bR\bdetached\x12\x17\n" +
-	"\await_ns\x18\x06 \x01(\x03R\x06waitNs\"\xa4\x03\n" +
+	"\bdetached\x18\x05 \x01(\bR\bdetached\x12\x1b\n" +
+	"\await_ns\x18\x06 \x01(\x03B\x02\x18\x01R\x06waitNs\"\xa4\x03\n" +
 	"\x06Bundle\x12>\n" +
 	"\tresources\x18\x01 \x03(\v2 .mobula.v1.Bundle.ResourcesEntryR\tresources\x12K\n" +
 	"\x0elabel_selector\x18\x02 \x03(\v2$.mobula.v1.Bundle.LabelSelectorEntryR\rlabelSelector\x12K\n" +
@@ -6765,7 +6773,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0eResourcesQuery\"\r\n" +
 	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xd0\x06\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xd4\x06\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -6778,8 +6786,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10placement_groups\x18\t \x03(\v2\x1d.mobula.v1.PlacementGroupInfoR\x0fplacementGroups\x128\n" +
 	"\fnamed_actors\x18\n" +
 	" \x03(\v2\x15.mobula.v1.NamedActorR\vnamedActors\x12\x1b\n" +
-	"\tpermit_ns\x18\v \x01(\x03R\bpermitNs\x12A\n" +
-	"\vnode_labels\x18\f \x03(\v2 .mobula.v1.Reply.NodeLabelsEntryR\n" +
+	"\tpermit_ns\x18\v \x01(\x03R\bpermitNs\x12E\n" +
+	"\vnode_labels\x18\f \x03(\v2 .mobula.v1.Reply.NodeLabelsEntryB\x02\x18\x01R\n" +
 	"nodeLabels\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x1e \x01(\fR\tobjectIds\x12\x1d\n" +

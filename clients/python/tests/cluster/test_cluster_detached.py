@@ -96,14 +96,14 @@ def test_a_named_group_is_one_for_all_nodes(cluster):
 
 
 @pytest.mark.extended
-def test_a_group_that_a_task_has_made_at_another_node(cluster):
+def test_a_group_outlives_the_node_of_the_task_that_has_created_it(cluster):
     far = cluster.add_node(resources={"far": 1})
     cluster.connect()
     group = mobula.get(mobula.remote(num_cpus=0, resources={"far": 1})(lambda: placement_group([{"CPU": 1}])).remote())
     assert nodes_of(group) == {far.node_id}
     cluster.remove_node(far)
-    with pytest.raises(exceptions.TaskUnschedulableError):
-        nodes_of(group)
+    (moved,) = nodes_of(group)
+    assert moved != far.node_id
 
 
 @pytest.mark.extended

@@ -19,6 +19,7 @@ class Table(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TABLE_FUNCTIONS: _ClassVar[Table]
     TABLE_KEYS: _ClassVar[Table]
     TABLE_LINEAGE: _ClassVar[Table]
+    TABLE_GROUPS: _ClassVar[Table]
 
 class CauseKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -98,6 +99,7 @@ TABLE_NAMES: Table
 TABLE_FUNCTIONS: Table
 TABLE_KEYS: Table
 TABLE_LINEAGE: Table
+TABLE_GROUPS: Table
 CAUSE_KIND_UNSPECIFIED: CauseKind
 CAUSE_KIND_EXITED: CauseKind
 CAUSE_KIND_FAILED: CauseKind
@@ -159,7 +161,7 @@ class RecordKey(_message.Message):
     def __init__(self, table: _Optional[_Union[Table, str]] = ..., id: _Optional[bytes] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class Record(_message.Message):
-    __slots__ = ("node", "job", "actor", "name", "function", "key", "lineage")
+    __slots__ = ("node", "job", "actor", "name", "function", "key", "lineage", "group")
     NODE_FIELD_NUMBER: _ClassVar[int]
     JOB_FIELD_NUMBER: _ClassVar[int]
     ACTOR_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +169,7 @@ class Record(_message.Message):
     FUNCTION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
     node: NodeRecord
     job: JobRecord
     actor: ActorRecord
@@ -174,7 +177,8 @@ class Record(_message.Message):
     function: FunctionRecord
     key: KeyRecord
     lineage: LineageRecord
-    def __init__(self, node: _Optional[_Union[NodeRecord, _Mapping]] = ..., job: _Optional[_Union[JobRecord, _Mapping]] = ..., actor: _Optional[_Union[ActorRecord, _Mapping]] = ..., name: _Optional[_Union[NameRecord, _Mapping]] = ..., function: _Optional[_Union[FunctionRecord, _Mapping]] = ..., key: _Optional[_Union[KeyRecord, _Mapping]] = ..., lineage: _Optional[_Union[LineageRecord, _Mapping]] = ...) -> None: ...
+    group: GroupRecord
+    def __init__(self, node: _Optional[_Union[NodeRecord, _Mapping]] = ..., job: _Optional[_Union[JobRecord, _Mapping]] = ..., actor: _Optional[_Union[ActorRecord, _Mapping]] = ..., name: _Optional[_Union[NameRecord, _Mapping]] = ..., function: _Optional[_Union[FunctionRecord, _Mapping]] = ..., key: _Optional[_Union[KeyRecord, _Mapping]] = ..., lineage: _Optional[_Union[LineageRecord, _Mapping]] = ..., group: _Optional[_Union[GroupRecord, _Mapping]] = ...) -> None: ...
 
 class NodeRef(_message.Message):
     __slots__ = ("node_id", "epoch")
@@ -411,6 +415,70 @@ class StoredCode(_message.Message):
     aliases: bytes
     def __init__(self, digest: _Optional[bytes] = ..., size: _Optional[int] = ..., value: _Optional[bytes] = ..., aliases: _Optional[bytes] = ...) -> None: ...
 
+class GroupRecord(_message.Message):
+    __slots__ = ("group_id", "job_id", "namespace", "name", "detached", "outlives_driver", "request", "priority", "creator", "created_by_actor", "manager", "update", "hosts", "reason", "orphaned", "removed", "revision")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DETACHED_FIELD_NUMBER: _ClassVar[int]
+    OUTLIVES_DRIVER_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    CREATOR_FIELD_NUMBER: _ClassVar[int]
+    CREATED_BY_ACTOR_FIELD_NUMBER: _ClassVar[int]
+    MANAGER_FIELD_NUMBER: _ClassVar[int]
+    UPDATE_FIELD_NUMBER: _ClassVar[int]
+    HOSTS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    ORPHANED_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    group_id: bytes
+    job_id: bytes
+    namespace: str
+    name: str
+    detached: bool
+    outlives_driver: bool
+    request: bytes
+    priority: int
+    creator: NodeRef
+    created_by_actor: bool
+    manager: NodeRef
+    update: int
+    hosts: _containers.RepeatedCompositeFieldContainer[GroupHost]
+    reason: str
+    orphaned: bool
+    removed: bool
+    revision: int
+    def __init__(self, group_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., detached: bool = ..., outlives_driver: bool = ..., request: _Optional[bytes] = ..., priority: _Optional[int] = ..., creator: _Optional[_Union[NodeRef, _Mapping]] = ..., created_by_actor: bool = ..., manager: _Optional[_Union[NodeRef, _Mapping]] = ..., update: _Optional[int] = ..., hosts: _Optional[_Iterable[_Union[GroupHost, _Mapping]]] = ..., reason: _Optional[str] = ..., orphaned: bool = ..., removed: bool = ..., revision: _Optional[int] = ...) -> None: ...
+
+class GroupHost(_message.Message):
+    __slots__ = ("node", "bundles", "since", "ready", "wait_ns")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    BUNDLES_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
+    WAIT_NS_FIELD_NUMBER: _ClassVar[int]
+    node: NodeRef
+    bundles: _containers.RepeatedScalarFieldContainer[int]
+    since: int
+    ready: bool
+    wait_ns: int
+    def __init__(self, node: _Optional[_Union[NodeRef, _Mapping]] = ..., bundles: _Optional[_Iterable[int]] = ..., since: _Optional[int] = ..., ready: bool = ..., wait_ns: _Optional[int] = ...) -> None: ...
+
+class GroupAnswer(_message.Message):
+    __slots__ = ("group_id", "node", "since", "refusal")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    group_id: bytes
+    node: NodeRef
+    since: int
+    refusal: str
+    def __init__(self, group_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., since: _Optional[int] = ..., refusal: _Optional[str] = ...) -> None: ...
+
 class DetachedGroup(_message.Message):
     __slots__ = ("request", "namespace", "owner", "bundle_nodes", "request_with_selectors")
     REQUEST_FIELD_NUMBER: _ClassVar[int]
@@ -436,7 +504,7 @@ class LineageRecord(_message.Message):
     def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., spec: _Optional[bytes] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror", "inherit_actor")
+    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror", "inherit_actor", "create_group", "update_group", "answer_group", "keep_group", "remove_group")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     REGISTER_NODE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_NODE_FIELD_NUMBER: _ClassVar[int]
@@ -459,6 +527,11 @@ class Command(_message.Message):
     ADOPT_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
     INHERIT_ACTOR_FIELD_NUMBER: _ClassVar[int]
+    CREATE_GROUP_FIELD_NUMBER: _ClassVar[int]
+    UPDATE_GROUP_FIELD_NUMBER: _ClassVar[int]
+    ANSWER_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEEP_GROUP_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_GROUP_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     register_node: RegisterNode
     drain_node: DrainNode
@@ -481,7 +554,12 @@ class Command(_message.Message):
     adopt: Adopt
     mirror: Mirror
     inherit_actor: InheritActor
-    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ..., inherit_actor: _Optional[_Union[InheritActor, _Mapping]] = ...) -> None: ...
+    create_group: GroupRecord
+    update_group: GroupRecord
+    answer_group: GroupAnswer
+    keep_group: bytes
+    remove_group: bytes
+    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ..., inherit_actor: _Optional[_Union[InheritActor, _Mapping]] = ..., create_group: _Optional[_Union[GroupRecord, _Mapping]] = ..., update_group: _Optional[_Union[GroupRecord, _Mapping]] = ..., answer_group: _Optional[_Union[GroupAnswer, _Mapping]] = ..., keep_group: _Optional[bytes] = ..., remove_group: _Optional[bytes] = ...) -> None: ...
 
 class RegisterNode(_message.Message):
     __slots__ = ("ref", "address", "hostname", "build", "pid", "resources", "labels")
@@ -828,18 +906,20 @@ class LogEntry(_message.Message):
     def __init__(self, version: _Optional[int] = ..., time_unix_ns: _Optional[int] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ...) -> None: ...
 
 class Effect(_message.Message):
-    __slots__ = ("id", "node", "drain", "end_actor", "end_job")
+    __slots__ = ("id", "node", "drain", "end_actor", "end_job", "group_answer")
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_FIELD_NUMBER: _ClassVar[int]
     END_ACTOR_FIELD_NUMBER: _ClassVar[int]
     END_JOB_FIELD_NUMBER: _ClassVar[int]
+    GROUP_ANSWER_FIELD_NUMBER: _ClassVar[int]
     id: int
     node: NodeRef
     drain: DrainEffect
     end_actor: EndActorEffect
     end_job: EndJobEffect
-    def __init__(self, id: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., drain: _Optional[_Union[DrainEffect, _Mapping]] = ..., end_actor: _Optional[_Union[EndActorEffect, _Mapping]] = ..., end_job: _Optional[_Union[EndJobEffect, _Mapping]] = ...) -> None: ...
+    group_answer: GroupAnswer
+    def __init__(self, id: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., drain: _Optional[_Union[DrainEffect, _Mapping]] = ..., end_actor: _Optional[_Union[EndActorEffect, _Mapping]] = ..., end_job: _Optional[_Union[EndJobEffect, _Mapping]] = ..., group_answer: _Optional[_Union[GroupAnswer, _Mapping]] = ...) -> None: ...
 
 class DrainEffect(_message.Message):
     __slots__ = ("reason",)

@@ -3,16 +3,11 @@ package service
 import (
 	"context"
 	"net"
-	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
@@ -68,41 +63,64 @@ func TestADetachedGroupIsListedUsedAndRemovedFromAnotherNode(t *testing.T) {
 	}
 }
 
-func TestAListingOfGroupsLeavesOutASilentNodeThatOwnsNone(t *testing.T) {
+func TestAListingHasTheGroupsOfASilentNode(t *testing.T) {
 	t.Parallel()
 	here, there := openTwo(t)
-	d := here.driver(inShop)
-	if _, e := d.group(1, nil, 1); e != nil {
+	if _, e := there.driver(inShop).group(1, func(q *mobulav1.CreatePlacementGroup) { q.Name, q.Detached = "left", true }, 1); e != nil {
 		t.Fatal(e)
 	}
-	there.close() // The control plane of here still lists it as alive.
-	d.send(&mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: new(mobulav1.ListPlacementGroups)}})
-	if text := d.warning(); !strings.Contains(text, there.n.id.String()) {
-		t.Errorf("the warning does not name the node: %s", text)
-	}
-	if r := expect[*mobulav1.Reply](d); len(r.GetPlacementGroups()) != 1 {
-		t.Errorf("the reply is %v", r)
+	there.close() // The control plane still lists it as alive.
+	if all := here.driver(inShop).groups(&mobulav1.ListPlacementGroups{}); len(all) != 1 || all[0].GetName() != "left" {
+		t.Errorf("the listing is %v", all)
 	}
 }
 
-func TestAListingOfGroupsDoesNotLeaveOutASilentOwner(t *testing.T) {
+func TestAGroupOnOneNodeNeedsNoControlPlane(t *testing.T) {
 	t.Parallel()
-	owner, group := id.Node{2}, make([]byte, 16)
-	for namespace, value := range map[string][]byte{
-		keyspace.GroupNames: slices.Concat(owner[:], group),
-		keyspace.DetachedGroups: mustEncode(&mobulav1.DetachedGroup{
-			Request: &mobulav1.CreatePlacementGroup{PlacementGroupId: group}, Namespace: "shop", Owner: &mobulav1.NodeRef{NodeId: owner[:], Epoch: 1},
-		}),
-	} {
-		here, there := openTwo(t)
-		here.locked(func(n *Node) { n.limits.answer = 200 * time.Millisecond })
-		d := here.driver(inShop)
-		here.control.locked(func() { here.control.keys[namespace+"\x00k"] = &mobulav1.KeyRecord{Key: "k", Value: value} })
-		there.close()
-		r := d.ask(&mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: new(mobulav1.ListPlacementGroups)}})
-		if r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE {
-			t.Errorf("with a key in %s, the reply is %v", namespace, r)
-		}
+	here, _ := openTwo(t)
+	d := here.driver()
+	defer here.control.hold()()
+	gid, e := d.group(1, nil, 1)
+	if e != nil {
+		t.Fatal(e)
+	}
+	c := d.submit(d.template(aFunction, inGroup(gid, 0)))
+	w := here.worker()
+	w.done(w.executes(c), "in the group")
+	d.result(c, 0)
+	if g := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 || g[0].GetState() != groupCreated {
+		t.Errorf("the group is %v", g)
+	}
+	if d.ungroup(gid); d.freeCPUs() != unit {
+		t.Error("the removed group keeps its CPU")
+	}
+}
+
+func TestWorkWaitsForTheRecordOfAGroupWhoseIDHasArrivedFirst(t *testing.T) {
+	t.Parallel()
+	here, there := openBoth(t)
+	d := here.driver()
+	outer := d.submit(d.template(aFunction, only("far")))
+	far := there.worker()
+	far.executes(outer)
+	release := here.control.hold()
+	gid, e := d.group(1, nil, 1)
+	if e != nil {
+		t.Fatal(e)
+	}
+	inner := far.submit(far.template(aFunction, inGroup(gid, 0)))
+	far.silence()
+	release()
+	here.worker().executes(inner)
+}
+
+func TestAGroupWithoutARecordIsUnknown(t *testing.T) {
+	t.Parallel()
+	here, _ := openTwo(t)
+	d := here.driver()
+	d.failure(d.submit(d.template(aFunction, inGroup(groupID(1), 0))), mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
+	if g := d.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: groupID(1)}); len(g) != 0 {
+		t.Errorf("the group is %v", g)
 	}
 }
 

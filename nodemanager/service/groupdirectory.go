@@ -1,0 +1,350 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+)
+
+// unrecordedWait is how long a node waits for the record of a group that it does not know. The creator records a group in the background, so
+// the group's id may travel faster. A creator that cannot reach the control plane for a lease is declared dead.
+// A query waits for unrecordedQueryWait, which is within its time limit.
+const unrecordedWait, unrecordedQueryWait = 15 * time.Second, 5 * time.Second
+
+// groupDirectory keeps a copy of the control plane's records of placement groups, and makes this node do what they say (ADR 55). The node
+// manages the groups that name it as their manager, reserves the bundles for which they list it as a host, and stops the groups that are
+// removed. A persistent node without peers records only its detached groups.
+//
+// Invariants:
+//   - A copy is never replaced by an earlier one. Once it says that the group is removed, it keeps saying so.
+//   - A group that this node removes is removed here at once, and then in its record.
+//
+// run and the methods that take a context run without the lock.
+type groupDirectory struct {
+	*shared
+	loop      *eventLoop
+	recorder  *recorder.Recorder
+	jobs      *jobTable
+	queries   *queryServer
+	spillback *spillback
+	groups    *placementGroups
+	planner   *groupPlanner
+	orphans   *orphanedGroups
+
+	records    map[[16]byte]*mobulav1.GroupRecord
+	nodeLabels map[id.Node]map[string]string // of the live nodes, for the selectors of work in groups
+	searches   int                           // how many templates wait for the record of their group
+	used       bool                          // this node has recorded or removed a group
+}
+
+// The next four methods implement groupRecords. They go through peeringMethods, which keeps their code out of users' programs.
+
+func (gd *groupDirectory) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
+	return gd.peering.queryGroups(gd, s, q, r)
+}
+
+func (gd *groupDirectory) onRemoved(group [16]byte) { gd.peering.removeGroup(gd, group) }
+
+func (gd *groupDirectory) find(t *template, group [16]byte) (*placementGroup, bool) {
+	return gd.peering.findGroup(gd, t, group)
+}
+
+func (gd *groupDirectory) route(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) *mobulav1.ErrorValue {
+	return gd.peering.routeInGroup(gd, t, spec, p, bundle)
+}
+
+// wasUsed reports whether this node has recorded or removed a group.
+func (gd *groupDirectory) wasUsed() bool { return gd.used }
+
+// run follows the records until the node closes.
+func (gd *groupDirectory) run() {
+	for retry := backoff.New(recordRetry, recordRetryMax); ; {
+		gd.watch(retry.Reset)
+		if !retry.Wait(gd.ctx) {
+			return
+		}
+	}
+}
+
+// watch handles the events of one watch until it fails. It calls progress for each message.
+func (gd *groupDirectory) watch(progress func()) {
+	var unconfirmed map[[16]byte]*mobulav1.GroupRecord // These records may have been deleted while no watch was open.
+	gd.loop.locked(func() { unconfirmed = maps.Clone(gd.records) })
+	ctx, cancel := context.WithCancel(gd.ctx)
+	defer cancel()
+	stream, err := gd.cfg.ControlPlane.WatchRecords(ctx, &mobulav1.WatchRecordsRequest{
+		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS}, IncludeExisting: true,
+	})
+	for err == nil {
+		var m *mobulav1.WatchRecordsResponse
+		if m, err = stream.Recv(); err != nil || m.GetCut() {
+			return
+		}
+		progress()
+		for _, e := range m.GetEvents() { // Each one is an event of its own, so that the scheduler's effects for a reservation come before its release.
+			group := [16]byte(e.GetKey().GetId())
+			if delete(unconfirmed, group); e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
+				gd.loop.locked(func() { gd.forget(group) })
+			} else {
+				gd.loop.locked(func() { gd.learn(e.GetRecord().GetGroup()) })
+			}
+		}
+		if m.GetSynced() {
+			for _, group := range sortedIDs(unconfirmed) {
+				gd.loop.locked(func() { gd.forget(group) })
+			}
+			unconfirmed = nil
+		}
+	}
+}
+
+// forget handles the deletion of a record. Only the records of removed groups are deleted.
+func (gd *groupDirectory) forget(group [16]byte) {
+	delete(gd.records, group)
+	if p := gd.groups.get(group); p != nil {
+		gd.groups.stop(p)
+	}
+}
+
+// learn acts on a version of a record, which may be nil or out of date.
+func (gd *groupDirectory) learn(record *mobulav1.GroupRecord) {
+	if record == nil || gd.loop.closing() {
+		return
+	}
+	group := [16]byte(record.GetGroupId())
+	old := gd.records[group]
+	if record.GetRevision() < old.GetRevision() || old.GetRemoved() && !record.GetRemoved() { // One command may change a record twice.
+		return
+	}
+	gd.records[group] = record
+	if p := gd.groups.get(group); p != nil {
+		gd.follow(p, record)
+	} else if gd.isSelf(record.GetManager()) || slices.ContainsFunc(record.GetHosts(), gd.isHere) {
+		gd.open(group)
+	}
+	if old == nil && gd.searches > 0 {
+		gd.endSearches(group)
+	}
+}
+
+// open returns this node's state of a group, and creates it from the record if there is none. It returns nil if neither exists.
+func (gd *groupDirectory) open(group [16]byte) *placementGroup {
+	p, record := gd.groups.get(group), gd.records[group]
+	if p != nil || record == nil {
+		return p
+	}
+	p = groupOfRecord(record)
+	if !p.removed {
+		gd.groups.addRecorded(p)
+		gd.follow(p, record)
+	}
+	return p
+}
+
+// groupOfRecord returns a group that another node has created. Its job only stands for the job that has created it.
+func groupOfRecord(record *mobulav1.GroupRecord) *placementGroup {
+	jid, _ := id.FromBytes[id.Job](record.GetJobId()) // It is zero for a group of version 0.2.0.
+	creator := &job{id: jid, namespace: record.GetNamespace(), budget: jobBudget{priority: record.GetPriority()}}
+	return &placementGroup{
+		id: [16]byte(record.GetGroupId()), job: creator, info: infoOfRecord(record), removed: record.GetRemoved(), detached: record.GetDetached(),
+		managedElsewhere: true,
+	}
+}
+
+// infoOfRecord describes a group as its record says.
+func infoOfRecord(record *mobulav1.GroupRecord) *mobulav1.PlacementGroupInfo {
+	q := new(mobulav1.CreatePlacementGroup)
+	_ = q.UnmarshalVT(record.GetRequest()) // A node has encoded it.
+	info := &mobulav1.PlacementGroupInfo{
+		PlacementGroupId: record.GetGroupId(), Name: record.GetName(), Strategy: q.GetStrategy(), Bundles: q.GetBundles(),
+		State: mobulav1.PlacementGroupInfo_STATE_REMOVED,
+	}
+	if !record.GetRemoved() {
+		info.Reason = record.GetReason()
+		describeNodes(info, readyNodes(record.GetHosts(), len(q.GetBundles())))
+	}
+	return info
+}
+
+// readyNodes returns the node of each bundle in which work may run, and zero for the other bundles.
+func readyNodes(hosts []*mobulav1.GroupHost, bundles int) []id.Node {
+	nodes := make([]id.Node, bundles)
+	for _, h := range hosts {
+		for _, i := range h.GetBundles() {
+			if h.GetReady() && int(i) < bundles {
+				nodes[i] = nodeOfHost(h)
+			}
+		}
+	}
+	return nodes
+}
+
+func (gd *groupDirectory) isSelf(node *mobulav1.NodeRef) bool {
+	return node.GetEpoch() == gd.cfg.Epoch && string(node.GetNodeId()) == string(gd.id[:])
+}
+
+func (gd *groupDirectory) isHere(h *mobulav1.GroupHost) bool { return gd.isSelf(h.GetNode()) }
+
+// follow brings this node's state of a group in line with the group's record.
+func (gd *groupDirectory) follow(p *placementGroup, record *mobulav1.GroupRecord) {
+	switch p.noteRecord(record); {
+	case p.removed:
+	case record.GetRemoved():
+		gd.groups.stop(p)
+	case p.plan != nil:
+		gd.planner.onRecord(p, record)
+	case p.managedElsewhere:
+		gd.host(p, record)
+		gd.groups.setNodes(p, readyNodes(record.GetHosts(), len(p.info.GetBundles())))
+		if gd.isSelf(record.GetManager()) {
+			gd.adopt(p, record)
+		}
+	}
+}
+
+// host reserves the bundles for which another node has listed this one, and frees those for which it no longer does.
+func (gd *groupDirectory) host(p *placementGroup, record *mobulav1.GroupRecord) {
+	var h *mobulav1.GroupHost // The request to this node.
+	for _, listed := range record.GetHosts() {
+		switch {
+		case !gd.isHere(listed):
+		case !listed.GetReady():
+			h = listed
+		case listed.GetSince() == p.since:
+			gd.groups.keepReservation(p)
+		}
+	}
+	if !p.changeReservation(h.GetSince()) {
+		return
+	}
+	if gd.groups.unreserve(p); h == nil {
+		return
+	}
+	gd.groups.reserveFor(p, h.GetBundles(), h.GetWaitNs(), func(refusal string) {
+		answer := &mobulav1.GroupAnswer{GroupId: p.id[:], Node: gd.nodeRef(), Since: h.GetSince(), Refusal: refusal}
+		gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_AnswerGroup{AnswerGroup: answer}}, nil)
+	})
+}
+
+// adopt makes this node the manager of a group.
+func (gd *groupDirectory) adopt(p *placementGroup, record *mobulav1.GroupRecord) {
+	gd.log.Info("taking over a placement group because the node that managed it was lost", "group", fmt.Sprintf("%x", p.id))
+	if gd.cfg.Network == nil {
+		p.manage(nil)
+		gd.groups.reserveAll(p)
+		gd.groups.reroute(p)
+		return
+	}
+	if gd.planner.adopt(p, record); record.GetOrphaned() {
+		gd.orphans.watch(p)
+	}
+}
+
+// record records a group that this node has created. If the control plane refuses it, the group is removed. done then gets the reason, and
+// otherwise nil.
+func (gd *groupDirectory) record(p *placementGroup, q *mobulav1.CreatePlacementGroup, done func(refused *mobulav1.ErrorValue)) {
+	gd.used = true
+	gd.jobs.recordRemoteStart(p.job)
+	m := &mobulav1.GroupRecord{
+		GroupId: p.id[:], JobId: p.job.id[:], Namespace: p.job.namespace, Name: q.GetName(), Detached: p.detached, OutlivesDriver: p.outlivesDriver,
+		Request: mustEncode(q), Priority: p.job.budget.priority, Creator: gd.nodeRef(), CreatedByActor: p.createdByActor,
+	}
+	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_CreateGroup{CreateGroup: m}}, func(r *mobulav1.CommandResult, refused *mobulav1.ErrorValue) {
+		switch code := r.GetCode(); {
+		case refused != nil:
+			gd.groups.discard(p)
+		case code == mobulav1.ResultCode_RESULT_CODE_ENDED: // The group or its job has ended in the meantime.
+			gd.groups.remove(p)
+		case code != mobulav1.ResultCode_RESULT_CODE_OK:
+			refused = badRequest(r.GetMessage())
+			gd.groups.discard(p)
+		}
+		done(refused)
+	})
+}
+
+// recordRemoval records the removal of a group, which this node may not know.
+func (gd *groupDirectory) recordRemoval(group [16]byte) {
+	if gd.loop.closing() {
+		return
+	}
+	old := gd.records[group]
+	gd.records[group] = &mobulav1.GroupRecord{
+		GroupId: group[:], JobId: old.GetJobId(), Namespace: old.GetNamespace(), Name: old.GetName(), Detached: old.GetDetached(), Request: old.GetRequest(),
+		Removed: true, Revision: old.GetRevision(),
+	}
+	gd.used = true
+	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: group[:]}}, nil)
+}
+
+// read returns the current record with a key, or nil. It also updates the copy.
+func (gd *groupDirectory) read(ctx context.Context, key *mobulav1.RecordKey) (*mobulav1.GroupRecord, error) {
+	found, err := readRecord(ctx, gd.shared, key)
+	gd.loop.locked(func() { gd.learn(found.GetGroup()) })
+	return found.GetGroup(), err
+}
+
+func groupKey(group []byte) *mobulav1.RecordKey {
+	return &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: group}
+}
+
+// await reads the record of a group until it exists, or until the control plane has answered for the time limit that it does not. One answer
+// is enough for a job without links, because no other node can have given it the id.
+func (gd *groupDirectory) await(ctx context.Context, j *job, group [16]byte, limit time.Duration) error {
+	pause := 5 * time.Millisecond
+	for waited := time.Duration(0); ; waited, pause = waited+pause, min(2*pause, time.Second) {
+		record, err := gd.read(ctx, groupKey(group[:]))
+		over := false
+		gd.loop.locked(func() { over = j.Ended() || j.isAlone() })
+		if err != nil || record != nil || over || waited >= limit+gd.cfg.ExtraLease {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// isAlone reports whether a job has its driver on this node, and no link to another.
+func (j *job) isAlone() bool { return j.driverLink == nil && len(j.links) == 0 }
+
+// isGone reports whether a durable actor's placement group is not detached or has been removed. group is nil if the actor has none.
+func (gd *groupDirectory) isGone(ctx context.Context, group []byte) (bool, error) {
+	if len(group) == 0 {
+		return false, nil
+	}
+	record, err := gd.read(ctx, groupKey(group)) // The watch may be behind, and the actor's restart must find the group.
+	return err == nil && (!record.GetDetached() || record.GetRemoved()), err
+}
+
+// needDriver reports whether a job has groups that are removed when its driver exits.
+func (gd *groupDirectory) needDriver(j *job) bool {
+	for _, g := range gd.records {
+		if string(g.GetJobId()) == string(j.id[:]) && !g.GetRemoved() && !g.GetDetached() && !g.GetOutlivesDriver() {
+			return true
+		}
+	}
+	return gd.groups.needDriver(j)
+}
+
+// onNodeRecord keeps the labels of a node while it is alive. r is nil if the record was deleted.
+func (gd *groupDirectory) onNodeRecord(node id.Node, r *mobulav1.NodeRecord) {
+	if r == nil || r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
+		delete(gd.nodeLabels, node)
+		return
+	}
+	gd.nodeLabels[node] = make(map[string]string, len(r.GetLabels()))
+	for _, l := range r.GetLabels() {
+		gd.nodeLabels[node][l.GetName()] = l.GetValue()
+	}
+}

@@ -1,0 +1,93 @@
+package simulator
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/mobula-dev/mobula/controlplane/state"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+// This file has the part of invariant 8 that is about placement groups.
+
+func groupRecord(view *state.View, x *work) *mobulav1.GroupRecord {
+	record, err := view.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: x.id[:]})
+	must(err)
+	return record.GetGroup()
+}
+
+// isClosed reports whether a job is recorded as closed. Whether it should be is a matter of invariant 6.
+func isClosed(view *state.View, job []byte) bool {
+	record, _ := view.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: job}) // Without an id, there is no record.
+	return record.GetJob().GetEndedRevision() != 0 && !record.GetJob().GetOpen()
+}
+
+// noteRecordedGroups notes the groups that a batch has recorded.
+func (h *history) noteRecordedGroups(batch *mobulav1.Batch, after *state.View) {
+	for _, c := range batch.GetCommands() {
+		if g := c.GetCreateGroup(); g != nil {
+			x := h.byID[id.Task(g.GetGroupId())]
+			x.recorded = groupRecord(after, x) != nil
+		}
+	}
+}
+
+// isLostUnrecorded reports whether some work is a group whose creator's node could not reach the control plane, and was then lost.
+func (h *history) isLostUnrecorded(x *work) bool {
+	n := x.owner()
+	return x.op.Kind == scenario.Group && !x.recorded && n.isDown() && (!x.created || h.disturbed(n, x.at-commitTime, x.at+commitTime))
+}
+
+// groupRecords checks that a group is recorded for exactly as long as it must exist, that its record has live nodes, and that these nodes
+// have reserved what the records say and nothing else.
+func (w *world) groupRecords(fail failure) {
+	h, view := w.history, w.servers.Stale()
+	var live []*node
+	for _, m := range w.machines {
+		if m.node.exited == 0 {
+			live = append(live, m.node)
+		}
+	}
+	find := func(ref *mobulav1.NodeRef) *node {
+		return append(filter(live, func(n *node) bool { return proto.Equal(n.ref, ref) }), nil)[0]
+	}
+	reserved := make(map[*node]int64)
+	for _, x := range filter(h.works, func(x *work) bool { return x.op.Kind == scenario.Group }) {
+		record := groupRecord(view, x)
+		if record == nil || record.GetRemoved() {
+			if h.reasonToStop(x) == "" && x.created && (x.op.Detached || !isClosed(view, record.GetJobId())) {
+				fail(groupIsRemoved, x, nil, "%v must exist, and its record is {%v}", x, record)
+			}
+			continue
+		}
+		keeps := func(member *work) bool {
+			return member.group == x && member.op.Kind == scenario.Actor && member.outlivesDriver
+		}
+		mayOutlive := slices.ContainsFunc(x.parent.process.runs, (*run).outlivesDriver) // A request does not say which work of a process has sent it.
+		if x.job.exited != 0 && !x.outlivesDriver && !slices.ContainsFunc(h.works, keeps) && !mayOutlive {
+			fail(survivesDriver, x, nil, "%v is not recorded as removed", x)
+		}
+		bundles := 0
+		for _, host := range record.GetHosts() {
+			n := find(host.GetNode())
+			if n == nil || !host.GetReady() {
+				fail(wrongGroupRecord, x, nil, "%v has the host {%v}", x, host)
+			}
+			bundles, reserved[n] = bundles+len(host.GetBundles()), reserved[n]+int64(len(host.GetBundles()))*slotsPerBundle*resource.Unit
+		}
+		if find(record.GetManager()) == nil || bundles != x.op.Bundles {
+			fail(wrongGroupRecord, x, nil, "%v has the record {%v}", x, record)
+		}
+	}
+	for _, n := range live {
+		free, _ := n.manager.Membership().Load()
+		i := slices.IndexFunc(free, func(q *mobulav1.Quantity) bool { return q.GetName() == slots })
+		if used := slotsPerNode*resource.Unit - free[i].GetUnits(); used != reserved[n] {
+			fail(wrongGroupRecord, nil, nil, "%v has reserved %d slots, and the records say %d", n, used/resource.Unit, reserved[n]/resource.Unit)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package simulator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+// helperCreatesGroup is a driver on node 1 whose task on node 2 creates the group v2, with a bundle on each of the four nodes. The driver starts
+// an actor in each bundle, sleeps in v4 while a fault happens, and then calls the actors.
+func helperCreatesGroup(f scenario.Fault, survivors ...string) raceCase {
+	script := ops{{ID: 1, Kind: scenario.Task, On: 2, Body: ops{{ID: 2, Kind: scenario.Group, Bundles: 4}}, Returns: vars{2}}, get(3, 1)}
+	var calls ops
+	for bundle := range scenario.Var(4) {
+		script = append(script, op{ID: 11 + bundle, Kind: scenario.Actor, Group: 2, Isolated: true})
+		calls = append(calls, call(21+bundle, 11+bundle, 0), get(31+bundle, 21+bundle))
+	}
+	script = slices.Concat(script, ops{pause(5, time.Second), {ID: 4, Kind: scenario.Task, On: 1}, pause(6, 20*time.Second)}, calls)
+	c := raceCase{jobs: []scenario.Job{{Node: 1, Script: script}}, faults: []scenario.Fault{f}, want: []string{"FAULT"}}
+	for _, node := range survivors {
+		c.never = append(c.never, `(?s)actor v1\d in w\d+@`+node+` stops.*job1@n1 exits`)
+	}
+	return c
+}
+
+// lostCreator is a driver on node 1 whose actor or task v1 on node 2 creates a group there. That node is killed, and the driver later uses the group.
+func lostCreator(want string, script ...op) raceCase {
+	return raceCase{
+		jobs: []scenario.Job{{Node: 1, Script: slices.Concat(script, ops{
+			{ID: 7, Kind: scenario.Task, On: 1}, pause(8, 20*time.Second), inGroup(9, 2), get(10, 9),
+		})}},
+		faults: []scenario.Fault{fault(scenario.KillNode, 7, 0, 2, 1)}, want: []string{`v1 in \S+@n2 starts`, "FAULT", want},
+	}
+}
+
+var packed = op{ID: 2, Kind: scenario.Group, Bundles: 2, Packed: true}
+
+var groupCases = map[string]raceCase{
+	"the creator's node is killed":            helperCreatesGroup(fault(scenario.KillNode, 4, 0, 2, 1), "n1", "n3", "n4"),
+	"the creator's node loses its power":      helperCreatesGroup(fault(scenario.PowerOff, 4, 0, 2, 1), "n1", "n3", "n4"),
+	"the creator is cut off from a host":      helperCreatesGroup(fault(scenario.Cut, 4, 0, 2, 3), "n1", "n2", "n3", "n4"),
+	"the creator's link to a host is reset":   helperCreatesGroup(fault(scenario.Reset, 4, 0, 2, 4), "n1", "n2", "n3", "n4"),
+	"the group of a task moves to a new node": lostCreator("job1@n1 gets v9", op{ID: 1, Kind: scenario.Task, On: 2, Body: ops{packed}, Returns: vars{2}}, get(3, 1)),
+	"the group of a lost actor is removed": lostCreator("job1@n1 gets an error for v9: PLACEMENT_GROUP_REMOVED",
+		isolated(1, 2, packed, keep(3, 2)), op{ID: 4, Kind: scenario.Call, Target: 1, Returns: vars{2}}, get(5, 4)),
+	"the creator's node is drained": {
+		jobs: []scenario.Job{{Node: 1, Script: ops{
+			{ID: 1, Kind: scenario.Task, On: 2, Body: ops{packed}, Returns: vars{2}}, get(3, 1), {ID: 7, Kind: scenario.Task, On: 1}, pause(8, 20*time.Second),
+			inGroup(9, 2), get(10, 9),
+		}}},
+		faults: []scenario.Fault{fault(scenario.Drain, 7, 0, 2, 1)}, want: []string{"n2 has exited", "job1@n1 gets v9"},
+	},
+}
+
+func TestGroupsOutliveTheirCreatorsNodes(t *testing.T) {
+	t.Parallel()
+	for name, c := range groupCases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRunner(t)
+			for seed := range uint64(5) {
+				if outcome, trace := r.run(&scenario.Scenario{Seed: seed + 1, Nodes: 4, Jobs: c.jobs, Faults: c.faults}, Events); c.check(outcome, trace) != "" {
+					t.Fatalf("seed %d: %s\n%s", seed+1, c.check(outcome, trace), trace)
+				}
+			}
+		})
+	}
+}
