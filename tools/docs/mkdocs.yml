@@ -181,6 +181,7 @@ nav:
   - Libraries:
       - libraries/data.md
       - libraries/data-files.md
+      - libraries/buckets.md
       - libraries/train.md
       - Tune: libraries/tune.md
       - libraries/serve.md

@@ -175,6 +175,7 @@ def _alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """
     for name in ("MOBULA_ADDRESS", "RAY_ADDRESS"):
         os.environ.pop(name, None)
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # Otherwise AWS's clients ask a metadata address for credentials and a region.
     os.environ["XDG_RUNTIME_DIR"] = "/nonexistent"
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
     with tempfile.TemporaryDirectory(prefix="mt-", ignore_cleanup_errors=True) as directory, pytest.MonkeyPatch.context() as patch:

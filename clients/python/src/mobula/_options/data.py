@@ -75,6 +75,7 @@ TABLE = Table(
             "target_max_block_size enable_auto_log_stats": _CONTEXT,
             "execution_options": _WORKERS,
             "checkpoint_config": _CHECKPOINTS,
+            "retried_io_errors": Tested("test_retried_io_errors_chooses_what_is_retried"),
             "max_errored_blocks": Tested("test_as_many_failed_tasks_as_allowed_are_left_out"),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
             " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),

@@ -17,12 +17,15 @@ from typing import IO, Any
 
 from mobula._program.remote import gateway, shares_directory
 from mobula._runtime_env.copies import warn_if_temporary
+from mobula._storage import whole
+from mobula._storage.store import Store
+from mobula._storage.uris import Resolver
 from mobula.air._storage import StrPath, local_path, writable_directory, write_whole
 
 _COPY_THREADS = 8
 _COPY_BYTES = 8 << 20
-_OBJECT_STORES = ("s3", "gcs", "abfs")
-"""In these file systems a file appears only when it is complete, and renaming it makes a copy."""
+_EMPTY_MARK = ".mobula-empty"
+"""A hidden file that keeps an empty directory in a storage that has no directories."""
 
 
 def is_uri(path: StrPath) -> bool:
@@ -50,11 +53,7 @@ def locate(path: StrPath, filesystem: object = None) -> Location:
         return RemoteLocation(os.fspath(path).rstrip("/"), filesystem)
     if not is_uri(path):
         return LocalLocation(local_path(path))
-    try:
-        import pyarrow.fs
-    except ImportError as e:
-        raise ImportError("a storage URI needs pyarrow: pip install pyarrow") from e
-    filesystem, within = pyarrow.fs.FileSystem.from_uri(os.fspath(path))
+    filesystem, within = Resolver().resolve(os.fspath(path))
     return locate(within, filesystem)
 
 
@@ -107,7 +106,10 @@ class Location(abc.ABC):
 
     @abc.abstractmethod
     def entries(self) -> dict[str, int | None]:
-        """Returns the names in a directory, each with the size of the file, or None for a directory. Raises FileNotFoundError."""
+        """Returns the names in a directory, each with the size of the file, or None for a directory.
+
+        A local directory that is missing raises FileNotFoundError. A remote one is empty.
+        """
 
     @abc.abstractmethod
     def open(self) -> IO[bytes]:
@@ -130,13 +132,16 @@ class Location(abc.ABC):
         """Deletes the file, or the directory with its contents, if it exists."""
 
     @abc.abstractmethod
-    def _stream(self, *, writing: bool) -> Any:
-        """Opens a file that may be larger than the memory."""
-
     def read(self) -> bytes:
         """Returns the content of a file. Raises FileNotFoundError."""
-        with self._stream(writing=False) as file:
-            return bytes(file.read())
+
+    @abc.abstractmethod
+    def _stream(self) -> Any:
+        """Opens a file that may be larger than the memory."""
+
+    @abc.abstractmethod
+    def _fill(self, source: Callable[[], Any]) -> None:
+        """Creates a file with the content of the stream that a function opens."""
 
     def walk(self, skip: Collection[str] = (), prefix: str = "") -> dict[str, int | None]:
         """Returns ``entries`` for the whole tree, by relative path, without the paths in skip. A directory precedes its contents."""
@@ -158,14 +163,25 @@ class Location(abc.ABC):
             shutil.copytree(self.path, target.path, ignore=ignored if skip else None, copy_function=copy_local, dirs_exist_ok=True)
             return
         tree = self.walk(skip)
+        if not tree and not self.is_dir():
+            raise FileNotFoundError(f"there is no directory {self}")
+        filled = set(map(posixpath.dirname, tree))
         for directory in ("", *(name for name, size in tree.items() if size is None)):
             (target / directory).make()
+            if directory not in filled and not (target / directory).is_dir():
+                (target / directory / _EMPTY_MARK)._fill(io.BytesIO)
+
+        def copy(name: str) -> None:
+            if tree[name] == 0:  # A write was perhaps interrupted, and then only ``read`` finds the content.
+                (target / name)._fill(lambda: io.BytesIO((self / name).read()))
+            else:
+                (self / name)._copy_file(target / name)
+
         with ThreadPoolExecutor(_COPY_THREADS) as threads:
-            list(threads.map(lambda name: (self / name)._copy_file(target / name), [name for name, size in tree.items() if size is not None]))
+            list(threads.map(copy, [name for name, size in tree.items() if size is not None]))
 
     def _copy_file(self, target: Location) -> None:
-        with self._stream(writing=False) as source, target._stream(writing=True) as sink:
-            shutil.copyfileobj(source, sink, _COPY_BYTES)
+        target._fill(self._stream)
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[str]:
@@ -230,8 +246,15 @@ class LocalLocation(Location):
         else:
             Path(self.path).unlink(missing_ok=True)
 
-    def _stream(self, *, writing: bool) -> Any:
-        return open(self.path, "wb" if writing else "rb")
+    def read(self) -> bytes:
+        return Path(self.path).read_bytes()
+
+    def _stream(self) -> Any:
+        return self.open()
+
+    def _fill(self, source: Callable[[], Any]) -> None:
+        with source() as content, open(self.path, "wb") as file:
+            shutil.copyfileobj(content, file, _COPY_BYTES)
 
     def __str__(self) -> str:
         return self.path
@@ -240,29 +263,31 @@ class LocalLocation(Location):
 class RemoteLocation(Location):
     """A path in a file system of pyarrow."""
 
+    @property
+    def _store(self) -> Store:
+        return Store(self.filesystem)
+
     def is_dir(self) -> bool:
-        return bool(self.filesystem.get_file_info(self.path).type.name == "Directory")
+        return bool(self._store.info(self.path).type.name == "Directory")
 
     def is_file(self) -> bool:
-        return bool(self.filesystem.get_file_info(self.path).is_file)
+        return bool(self._store.info(self.path).is_file)
 
     def entries(self) -> dict[str, int | None]:
-        import pyarrow.fs
-
-        return {info.base_name: info.size if info.is_file else None for info in self.filesystem.get_file_info(pyarrow.fs.FileSelector(self.path))}
+        found = {info.base_name: info.size if info.is_file else None for info in self._store.listing(self.path)}
+        return {name: size for name, size in found.items() if name != _EMPTY_MARK and not whole.is_spare(name)}
 
     def open(self) -> IO[bytes]:
         return io.BytesIO(self.read())
 
+    def read(self) -> bytes:
+        return whole.read(self._store, self.path)
+
     def write(self, data: bytes) -> None:
-        written = self if self.filesystem.type_name in _OBJECT_STORES else RemoteLocation(f"{self.path}.partial", self.filesystem)
-        with written._stream(writing=True) as file:
-            file.write(data)
-        if written is not self:
-            self.filesystem.move(written.path, self.path)
+        whole.write(self._store, self.path, data)
 
     def make(self) -> None:
-        self.filesystem.create_dir(self.path, recursive=True)
+        self._store.make_folder(self.path)
 
     def make_writable(self) -> None:
         probe = self / f".probe-{os.urandom(4).hex()}"
@@ -274,15 +299,17 @@ class RemoteLocation(Location):
             raise OSError(f"results cannot be written to {self} ({e}): check the credentials, or choose another storage_path") from None
 
     def delete(self) -> None:
-        with contextlib.suppress(FileNotFoundError):
-            if self.is_file():
-                self.filesystem.delete_file(self.path)
-            elif self.is_dir():
-                self.filesystem.delete_dir(self.path)
+        kind = self._store.info(self.path).type.name
+        if kind == "File":
+            whole.delete(self._store, self.path)
+        elif kind == "Directory":
+            self._store.delete_folder(self.path)
 
-    def _stream(self, *, writing: bool) -> Any:
-        # By default pyarrow compresses and decompresses a file whose name ends in .gz or the like.
-        return (self.filesystem.open_output_stream if writing else self.filesystem.open_input_stream)(self.path, compression=None)
+    def _stream(self) -> Any:
+        return self._store.open(self.path)
+
+    def _fill(self, source: Callable[[], Any]) -> None:
+        self._store.upload(source, self.path)
 
     def __str__(self) -> str:
         return f"{self.path} ({self.filesystem.type_name})"

@@ -130,7 +130,6 @@ FIXED_SETTINGS: Mapping[str, Mapping[str, tuple[object, ...]]] = {
         "lance_config": (),
         "max_consecutive_actor_init_deaths": (0,),
         "max_map_retries": (0,),
-        "retried_io_errors": (),
         "retried_map_errors": (False,),
         "s3_try_create_dir": (False,),
         "write_file_retry_on_errors": (),

@@ -61,6 +61,8 @@ class Writing(Results):
         name = f"Write{datasink.get_name()}"
         refuse_hooks(datasink, "min_bytes_per_write")
         compute = Compute.of(name, options if datasink.supports_distributed_writes else on_this_node(options))
+        if isinstance(datasink, FileSink):
+            datasink.set_retried_errors(self.context.retried_io_errors)
         if self.context.checkpoint_config is not None:
             from mobula.data._resume.write import CheckpointedWrite
 

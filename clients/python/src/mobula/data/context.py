@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar
 
 from mobula._options import refuse_attributes
+from mobula._storage.retries import TRANSIENT_ERRORS
 from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy, takes_settings
 from mobula.data.checkpoint import CheckpointConfig
 
@@ -92,6 +93,8 @@ class DataContext(Settings):
         enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
         enable_progress_bars: whether a run that takes more than a second shows its progress, if standard error is a terminal.
         checkpoint_config: lets a write that runs again skip the rows that it has written. A dict of its arguments is accepted too.
+        retried_io_errors: an error of a file system is retried if its message or the name of its class contains one of these texts.
+            A reader uses the list that is current when it is created.
     """
 
     target_max_block_size: int | None = 16 << 20
@@ -100,6 +103,7 @@ class DataContext(Settings):
     execution_options: ExecutionOptions = field(default_factory=ExecutionOptions)
     enable_progress_bars: bool = True
     checkpoint_config: CheckpointConfig | None = None
+    retried_io_errors: list[str] = field(default_factory=lambda: list(TRANSIENT_ERRORS))
 
     _OWNER = "DataContext"
     _current: ClassVar[DataContext | None] = None
@@ -109,6 +113,8 @@ class DataContext(Settings):
             value = CheckpointConfig(**value) if isinstance(value, dict) else value
             if not isinstance(value, CheckpointConfig | None):
                 raise TypeError(f"checkpoint_config must be a mobula.data.checkpoint.CheckpointConfig, a dict or None, not {value!r}")
+        if name == "retried_io_errors" and not (isinstance(value, list | tuple) and all(isinstance(text, str) for text in value)):
+            raise TypeError(f"retried_io_errors must be a list of strings, not {value!r}")
         super().__setattr__(name, value)
 
     @staticmethod

@@ -23,6 +23,7 @@ from mobula.data._engine.sampling import Purpose, RandomSeedConfig, Seeds
 from mobula.data._engine.task import choose
 from mobula.data._io.download import FILES_AT_ONCE, contents
 from mobula.data._lazy import np, pa, pc
+from mobula.data.context import DataContext
 
 if TYPE_CHECKING:
     from numpy.typing import DTypeLike
@@ -455,7 +456,8 @@ def download(uri_column_name: str, *, filesystem: FileSystem | None = None) -> E
         filesystem: an Arrow or fsspec file system. By default it is chosen from each path or URI.
     """
     paths = col(uri_column_name)
-    return Expr(f"download({paths})", lambda block: contents(paths.evaluate(block), filesystem), needs=[FewRows(FILES_AT_ONCE)])
+    retried = tuple(DataContext.get_current().retried_io_errors)
+    return Expr(f"download({paths})", lambda block: contents(paths.evaluate(block), filesystem, retried), needs=[FewRows(FILES_AT_ONCE)])
 
 
 class _Types:

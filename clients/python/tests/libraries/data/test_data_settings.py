@@ -34,5 +34,5 @@ def test_an_attribute_that_ray_does_not_have_gives_one_warning(caplog):
 
 
 def test_a_refused_setting_cannot_be_changed_in_place():
-    with pytest.raises(AttributeError, match=r"retried_io_errors.*--libraries=ray"):
-        data.DataContext().retried_io_errors.append("timeout")
+    with pytest.raises(AttributeError, match=r"write_file_retry_on_errors.*--libraries=ray"):
+        data.DataContext().write_file_retry_on_errors.append("timeout")

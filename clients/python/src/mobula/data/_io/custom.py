@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Unpack
 
 from mobula._options import ray_keywords, refuse_attributes
+from mobula._storage.store import Store
 from mobula.data._arguments import check_known, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.formats import Batch, Row
@@ -34,12 +35,13 @@ class FileBasedDatasource(Datasource):
         options.setdefault("arrow_open_stream_args", open_stream_args)
         refuse_hooks(self, "resolve_compression")
         self._found_files = Files(paths, options)
+        self._retried_io_errors = self._found_files.retried
         if self._found_files.is_node_local:
             self.supports_distributed_reads = False
 
     def _open_input_source(self, filesystem: FileSystem, path: str, **open_args: object) -> pa.NativeFile:
         """Opens a file for `_read_stream`. By default it is a stream, which is decompressed."""
-        return Opener(File(filesystem, path, 0), open_args)()
+        return Opener(File(Store(filesystem, self._retried_io_errors), path, 0), open_args)()
 
     def _read_stream(self, f: pa.NativeFile, path: str) -> Iterable[Batch]:
         """Yields the rows of an open file, as batches of any format."""
@@ -47,7 +49,7 @@ class FileBasedDatasource(Datasource):
 
     def _decode_file(self, open_file: Opener) -> Iterator[Block]:
         path = open_file.file.path_here()
-        with self._open_input_source(open_file.file.filesystem, path, **open_file.stream_args) as stream:
+        with self._open_input_source(open_file.file.store.filesystem, path, **open_file.stream_args) as stream:
             yield from map(formats.from_batch, self._read_stream(stream, path))
 
     @ray_keywords(hints="per_task_row_limit data_context")  # They only let a source read less, or size its tasks.

@@ -8,17 +8,19 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from mobula._options import ray_keywords, refuse_attributes
+from mobula._storage.uris import redact
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Definition, Source
-from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Path, Paths, check_shared, find, has_extension, resolve
+from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Path, Paths, Places, check_shared, find, has_extension
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
+from mobula.data.context import DataContext
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
@@ -29,11 +31,11 @@ class Opener:
     """Opens a file at its beginning each time it is called, and decompresses it."""
 
     file: File
-    stream_args: Mapping[str, object]
+    stream_args: Mapping[str, Any]
 
     def __call__(self) -> pa.NativeFile:
         compression = next((name for name, ending in COMPRESSIONS.items() if self.file.path.lower().endswith(ending)), None)
-        return self.file.filesystem.open_input_stream(self.file.path_here(), **{"compression": compression, **self.stream_args})
+        return self.file.store.open(self.file.path_here(), **{"compression": compression, **self.stream_args})
 
 
 Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]
@@ -91,7 +93,9 @@ def reading(path: str) -> Iterator[None]:
     except (FileNotFoundError, PermissionError, MemoryError):
         raise
     except (ValueError, OSError, EOFError, pa.ArrowException) as error:
-        raise (OSError if isinstance(error, OSError) else ValueError)(f"cannot read {path}: {error}") from None
+        raise (OSError if isinstance(error, OSError) else ValueError)(
+            "\n".join([f"cannot read {path}: {error}", *getattr(error, "__notes__", ())])
+        ) from None
 
 
 def _several(paths: Paths) -> Sequence[Path]:
@@ -107,10 +111,11 @@ class Files:
         paths = paths if isinstance(paths, str | os.PathLike) else list(paths)
         extensions = options.get("file_extensions", extensions)
         extensions = [extensions] if isinstance(extensions, str) else extensions
-        filesystem = options.get("filesystem")
-        left_out = {resolve(path, filesystem)[1] for path in _several(skipped)}
-        kept = [path for path in _several(paths) if not left_out or resolve(path, filesystem)[1] not in left_out]
-        self.found = [file for file in find(kept, filesystem, extensions, options.get("ignore_missing_paths", False)) if file.path not in left_out]
+        self.retried = tuple(DataContext.get_current().retried_io_errors)
+        places = Places(options.get("filesystem"), self.retried)
+        left_out = {places.resolve(path)[1] for path in _several(skipped)}
+        kept = [place for place in map(places.resolve, _several(paths)) if place[1] not in left_out]
+        self.found = [file for file in find(kept, extensions, options.get("ignore_missing_paths", False)) if file.path not in left_out]
         if extensions and "file_extensions" in options:
             self.found = [file for file in self.found if has_extension(file.path, extensions)]
         if choose := options.get("partition_filter"):
@@ -118,7 +123,7 @@ class Files:
             self.found = [file for file in self.found if file.path in chosen]
         if not self.found:
             wanted = f" that end in {', '.join(extensions)} (file_extensions=None reads all)" if extensions else ""
-            raise ValueError(f"there are no files to read in {paths}{wanted}")
+            raise ValueError(f"there are no files to read in {redact(str(paths))}{wanted}")
         check_shared(self.found)
         self._partitioning = options.get("partitioning", Partitioning() if hive else None)
         self._include_paths = options.get("include_paths", False)

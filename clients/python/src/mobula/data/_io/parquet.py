@@ -6,11 +6,12 @@ import copy
 import json
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
+from mobula._storage.retries import Attempts
+from mobula._storage.store import at_once
 from mobula.data._blocks import columns, tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.parts import Work
@@ -19,22 +20,50 @@ from mobula.data._io.files import Files, reading, with_constants
 from mobula.data._io.paths import File
 from mobula.data._lazy import np, pa
 
-_FOOTERS_AT_ONCE = 16
-
 
 class _Footer(NamedTuple):
     schema: pa.Schema
     groups: list[tuple[int, int]]  # rows and bytes of each row group
 
 
-def _footer(file: File) -> _Footer:
+def _read_footer(file: File) -> tuple[pa.Schema, Any]:
+    """Returns the schema of a file, and its FileMetaData."""
     import pyarrow.parquet as pq
 
-    with reading(file.path), file.filesystem.open_input_file(file.path_here()) as stream:
-        reader = pq.ParquetFile(stream)
-        groups = [reader.metadata.row_group(at) for at in range(reader.num_row_groups)]
-        # The size in the footer is that of encoded values, which for repeated ones is next to nothing.
-        return _Footer(reader.schema_arrow, [(g.num_rows, max(g.total_byte_size, 8 * g.num_rows * g.num_columns)) for g in groups])
+    def attempt() -> tuple[pa.Schema, Any]:
+        with file.store.open_once(file.path_here(), seekable=True) as stream:
+            reader = pq.ParquetFile(stream)
+            return reader.schema_arrow, reader.metadata
+
+    with reading(file.path):
+        return file.store.retry(attempt, file.path)
+
+
+def _footer(file: File) -> _Footer:
+    schema, metadata = _read_footer(file)
+    groups = [metadata.row_group(at) for at in range(metadata.num_row_groups)]
+    # The size in the footer is that of encoded values, which for repeated ones is next to nothing.
+    return _Footer(schema, [(g.num_rows, max(g.total_byte_size, 8 * g.num_rows * g.num_columns)) for g in groups])
+
+
+def _batches(file: File, groups: list[int], batch_rows: int, needed: Sequence[str]) -> Iterator[pa.RecordBatch]:
+    """Yields the rows of some row groups. After a transient error it reads them again, and skips the rows that it has yielded."""
+    import pyarrow.parquet as pq
+
+    attempts, yielded = Attempts(file.path, file.store.retried), 0
+    while True:
+        try:
+            with file.store.open_once(file.path_here(), seekable=True) as stream:
+                reader = pq.ParquetFile(stream, buffer_size=1 << 20, pre_buffer=not file.store.is_local)
+                present, seen = reader.schema_arrow.names, 0
+                for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
+                    if (seen := seen + len(batch)) > yielded:
+                        yield batch.slice(len(batch) - (seen - yielded))
+                        attempts.failures, yielded = 0, seen
+            return
+        except Exception as error:  # A file system that is written in Python raises the errors of its own client.
+            if not attempts.pause(error):
+                raise
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +75,10 @@ class _Reader:
     condition: Any  # an Expression of Arrow, or None
 
     def read(self, file: File, constants: Mapping[str, object], groups: list[int], batch_rows: int) -> Iterator[Block]:
-        import pyarrow.parquet as pq
-
         needed = self.names if self.condition is None else self.schema.names
         schema = pa.schema(map(self.schema.field, needed))
-        with reading(file.path), file.filesystem.open_input_file(file.path_here()) as stream:
-            reader = pq.ParquetFile(stream, buffer_size=1 << 20, pre_buffer=file.filesystem.type_name != "local")
-            present = reader.schema_arrow.names
-            for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
+        with reading(file.path):
+            for batch in _batches(file, groups, batch_rows, needed):
                 block = with_constants(_with_tensors(pa.Table.from_batches([batch])), constants)
                 block = unify.conform(block, schema)
                 yield block if self.condition is None else block.filter(self.condition).select(self.names)
@@ -88,8 +113,7 @@ class ParquetSource(Source):
         import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
 
         self._files, self.varies = files, files.order_varies
-        with ThreadPoolExecutor(_FOOTERS_AT_ONCE) as threads:
-            footers = dict(zip(self.paths(), threads.map(_footer, files.found), strict=True))
+        footers = dict(zip(self.paths(), at_once(_footer, files.found), strict=True))
         self._groups = {path: footer.groups for path, footer in footers.items()}
         common = self._common_schema({path: schema or footer.schema for path, footer in footers.items()})
         tables.check_columns(common.names, names or ())
@@ -146,10 +170,7 @@ class ParquetSource(Source):
 
 def _has_values(file: File, name: str) -> bool:
     """Reports whether a column of a file may have a value, by the statistics in its footer."""
-    import pyarrow.parquet as pq
-
-    with reading(file.path), file.filesystem.open_input_file(file.path_here()) as stream:
-        footer = pq.ParquetFile(stream).metadata
+    _, footer = _read_footer(file)
     leaves = [at for at in range(footer.num_columns) if footer.schema.column(at).path == name]
     chunks = [footer.row_group(group).column(at) for group in range(footer.num_row_groups) for at in leaves]
     return not leaves or any(chunk.num_values and (not chunk.is_stats_set or chunk.statistics.null_count != chunk.num_values) for chunk in chunks)

@@ -12,10 +12,13 @@ from urllib.parse import unquote
 
 from mobula._options import ray_keywords, refuse_attributes
 from mobula._program.remote import first_unshared, gateway
+from mobula._storage.retries import TRANSIENT_ERRORS
+from mobula._storage.store import Store, at_once
+from mobula._storage.uris import Resolver, Uri, redact
 from mobula.data._io import copied
 
 if TYPE_CHECKING:
-    from pyarrow.fs import FileSystem
+    from pyarrow.fs import FileInfo, FileSystem
 
 Path: TypeAlias = str | os.PathLike[str]
 Paths: TypeAlias = Path | Sequence[Path]
@@ -28,7 +31,7 @@ _SHARE = "A remote driver lists the files, and the nodes read them: use a URI, o
 class File(NamedTuple):
     """A file to read. ``path`` is its path for the process that has listed it."""
 
-    filesystem: FileSystem
+    store: Store
     path: str
     size: int
     identity: copied.Identity | None = None
@@ -39,37 +42,48 @@ class File(NamedTuple):
 
     def __reduce__(self) -> tuple[object, ...]:
         # A program may list its files before it has a session, and may change them between runs.
-        identity = self.identity or (copied.identify(self.path) if self.filesystem.type_name == "local" else None)
-        return File, (self.filesystem, self.path, self.size, identity)
+        identity = self.identity or (copied.identify(self.path) if self.store.is_local else None)
+        return File, (self.store, self.path, self.size, identity)
 
 
-def resolve(path: Path, filesystem: FileSystem | None) -> tuple[FileSystem, str]:
-    """Returns the file system of a path or a URI, and the path there, which does not depend on the working directory."""
-    from pyarrow import fs
+class Places:
+    """Finds the stores of paths and URIs. ``filesystem`` is the one that the program has given, from Arrow or fsspec."""
 
-    if not isinstance(path, str | os.PathLike) or not os.fspath(path):
-        raise ValueError(f"{path!r} is no path")
-    text = os.fspath(path).removeprefix("local://")
-    if filesystem is None and "://" in text:
-        if text.startswith("s3://anonymous@"):
-            text = text.removeprefix("s3://anonymous@")
-            return fs.S3FileSystem(anonymous=True, region=fs.resolve_s3_region(text.partition("/")[0])), text
-        if text.startswith(("http://", "https://", "example://")):
-            raise ValueError(f"{text} is not in a supported file system: download it, and give its path")
-        filesystem, text = fs.FileSystem.from_uri(text)
-    system = fs.LocalFileSystem() if filesystem is None else filesystem
-    if not isinstance(system, fs.FileSystem):
-        system = fs.PyFileSystem(fs.FSSpecHandler(system))
-    text = text.split("://", 1)[-1]
-    return system, os.path.abspath(os.path.expanduser(text)) if system.type_name == "local" else text.rstrip("/")
+    def __init__(self, filesystem: FileSystem | None, retried: Sequence[str] = TRANSIENT_ERRORS) -> None:
+        from pyarrow import fs
+
+        self._is_given, self._retried, self._resolver = filesystem is not None, tuple(retried), Resolver()
+        if filesystem is not None and not isinstance(filesystem, fs.FileSystem):
+            filesystem = fs.PyFileSystem(fs.FSSpecHandler(filesystem))
+        self._filesystem = fs.LocalFileSystem() if filesystem is None else filesystem
+
+    def resolve(self, path: Path) -> tuple[Store, str]:
+        """Returns the store of a path or a URI, and the path there, which does not depend on the working directory."""
+        if not isinstance(path, str | os.PathLike) or not os.fspath(path):
+            raise ValueError(f"{path!r} is no path")
+        system, text = self._filesystem, os.fspath(path).removeprefix("local://")
+        if self._is_given or "://" not in text:
+            text = text.split("://", 1)[-1]
+        elif text.startswith(("http://", "https://", "example://")):
+            raise ValueError(f"{redact(text)} is not in a supported file system: download it, and give its path")
+        else:
+            system, text = self._resolver.resolve(text)
+        store = Store(system, self._retried)
+        return store, os.path.abspath(os.path.expanduser(text)) if store.is_local else text.rstrip("/")
 
 
-def files_below(filesystem: FileSystem, folder: str) -> list[File]:
+def files_below(store: Store, folder: str) -> list[File]:
     """Returns all files in a folder and its folders, sorted."""
-    from pyarrow import fs
+    return [File(store, info.path, info.size) for info in store.listing(folder, recursive=True) if info.is_file]
 
-    found = filesystem.get_file_info(fs.FileSelector(folder, recursive=True, allow_not_found=True))
-    return [File(filesystem, info.path, info.size) for info in sorted(found, key=lambda info: info.path) if info.is_file]
+
+def infos_of(paths: Sequence[tuple[Store, str]]) -> list[FileInfo]:
+    """Returns the type, size and time of each path. The paths of one store are looked up together."""
+    groups: dict[int, tuple[Store, list[str]]] = {}
+    for store, path in paths:
+        groups.setdefault(id(store.filesystem), (store, []))[1].append(path)
+    found = {key: iter(store.infos(own)) for key, (store, own) in groups.items()}
+    return [next(found[id(store.filesystem)]) for store, _ in paths]
 
 
 def has_extension(path: str, extensions: Sequence[str]) -> bool:
@@ -77,23 +91,22 @@ def has_extension(path: str, extensions: Sequence[str]) -> bool:
     return path.lower().endswith(tuple(f".{each.lower().lstrip('.')}{packed}" for each in extensions for packed in ("", *COMPRESSIONS.values())))
 
 
-def find(paths: Paths, filesystem: FileSystem | None, extensions: Sequence[str] | None, ignore_missing: bool) -> list[File]:
+def find(paths: Sequence[tuple[Store, str]], extensions: Sequence[str] | None, ignore_missing: bool) -> list[File]:
     """Returns the files that are named, match a pattern or lie in a folder. Of the latter only those with the extensions, and no hidden ones."""
-    from pyarrow import fs
-
+    infos = infos_of(paths)
+    folders = [place for place, info in zip(paths, infos, strict=True) if info.type.name == "Directory"]
+    listings = iter(at_once(lambda place: files_below(*place), folders))
     files = []
-    for given in [paths] if isinstance(paths, str | os.PathLike) else paths:
-        system, path = resolve(given, filesystem)
-        info = system.get_file_info(path)
+    for (store, path), info in zip(paths, infos, strict=True):
         if info.is_file:
-            files.append(File(system, path, info.size))
-        elif info.type == fs.FileType.Directory:
-            visible = [file for file in files_below(system, path) if not any(map(_is_hidden, file.path[len(path) :].split("/")))]
+            files.append(File(store, path, info.size))
+        elif info.type.name == "Directory":
+            visible = [file for file in next(listings) if not any(map(_is_hidden, file.path[len(path) :].split("/")))]
             files += [file for file in visible if extensions is None or has_extension(file.path, extensions)]
-        elif system.type_name == "local" and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
-            files += {file.path: file for file in find(matches, system, extensions, ignore_missing)}.values()
+        elif store.is_local and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
+            files += {file.path: file for file in find([(store, os.path.abspath(match)) for match in matches], extensions, ignore_missing)}.values()
         elif not ignore_missing:
-            where = f" on this machine. {_SHARE}" if system.type_name == "local" and gateway() else ""
+            where = f" on this machine. {_SHARE}" if store.is_local and gateway() else ""
             raise FileNotFoundError(f"there is no file or folder {path}{where}")
     return files
 
@@ -102,13 +115,19 @@ def check_shared(files: Sequence[File]) -> None:
     """Raises FileNotFoundError if a remote driver has found a local file that its node does not have."""
     if not gateway():
         return
-    if path := first_unshared([file.path for file in files if file.filesystem.type_name == "local" and not copied.is_sent(file.path)]):
+    if path := first_unshared([file.path for file in files if file.store.is_local and not copied.is_sent(file.path)]):
         raise FileNotFoundError(f"the cluster at {gateway()} does not have this machine's file {path}. {_SHARE}")
 
 
 def _is_hidden(name: str) -> bool:
     """Tells what tools leave beside data, such as .DS_Store, _SUCCESS and __MACOSX."""
     return name.startswith(".") or (name.startswith("_") and "=" not in name)
+
+
+def _base_within(base: str, path: str) -> str:
+    """Returns the path of a URI. If the program has given a file system, the URI was taken literally."""
+    literal = base.split("://", 1)[1]
+    return literal if path.startswith(literal.rstrip("/") + "/") else Uri.parse(base).path
 
 
 class PartitionStyle(enum.StrEnum):
@@ -140,7 +159,7 @@ class Partitioning:
         """Returns the partition values in the path of a file."""
         if self.base_dir:
             base = os.fspath(self.base_dir)
-            base = base.split("://", 1)[1].removeprefix("anonymous@") if "://" in base else os.path.abspath(os.path.expanduser(base))
+            base = _base_within(base, path) if "://" in base else os.path.abspath(os.path.expanduser(base))
             path = path.removeprefix(base.rstrip("/") + "/")
         folders, names = path.split("/")[:-1], self.field_names or ()
         if self.style == "hive":

@@ -2,6 +2,7 @@
 
 On a local disk, tasks write into a hidden folder, from which the files are moved when all tasks have succeeded: a write that fails adds nothing.
 Object stores have no cheap move, so there the files get their names at once, and are deleted if the write fails.
+When it succeeds, the files that only a failed attempt of a task has written are deleted.
 """
 
 from __future__ import annotations
@@ -12,15 +13,18 @@ import itertools
 import logging
 import os
 import posixpath
+import shutil
+import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote
 
 from mobula._options import unsupported
 from mobula._runtime_env.copies import warn_if_temporary
+from mobula._storage.store import Store, at_once
 from mobula.data._arguments import check_count, refuse_hooks
 from mobula.data._blocks import formats, tables, unify
 from mobula.data._blocks.keys import Groups
@@ -30,7 +34,7 @@ from mobula.data._engine.parts import Work
 from mobula.data._engine.task import TaskContext
 from mobula.data._io.encoders import Append, Decoder, Encoder, with_schema, without_pickles
 from mobula.data._io.filenames import FilenameProvider, default_name, provided_names
-from mobula.data._io.paths import COMPRESSIONS, NULL_FOLDER, Path, files_below, resolve
+from mobula.data._io.paths import COMPRESSIONS, NULL_FOLDER, Path, Places, files_below
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
 from mobula.data.datasource import Datasink, WriteResult
@@ -134,7 +138,7 @@ class FileSink(Datasink[list[str]]):
         schema: pa.Schema | None = None,
         decoder: Decoder | None = None,
     ) -> None:
-        self._filesystem, self._folder = resolve(path, options.get("filesystem"))
+        self._store, self._folder = Places(options.get("filesystem")).resolve(path)
         self._encoder, self._decoder, self._partition_by, self._schema = encoder, decoder, partition_by, schema
         self._mode, self._create = SaveMode(options.get("mode", "append")), options.get("try_create_dir", True)
         if self._mode in (SaveMode.CREATE, SaveMode.UPSERT):
@@ -146,9 +150,9 @@ class FileSink(Datasink[list[str]]):
         self._rows_min, self._rows_max = options.get("min_rows_per_file", options.get("num_rows_per_file")), options.get("max_rows_per_file")
         check_count("min_rows_per_file", self._rows_min)
         check_count("max_rows_per_file", self._rows_max, self._rows_min or 1)
-        self._stream_args = options.get("arrow_open_stream_args") or {}
+        self._stream_args: Mapping[str, Any] = options.get("arrow_open_stream_args") or {}
         self._extension = extension + COMPRESSIONS.get(str(self._stream_args.get("compression")), "")
-        self._is_local = self._filesystem.type_name == "local"
+        self._is_local = self._store.is_local
         if is_node_local(path):
             self.supports_distributed_writes = False
         self._id = self._target = ""  # of the write that has begun: how its files' names start, and where tasks put them
@@ -164,6 +168,10 @@ class FileSink(Datasink[list[str]]):
         """Returns a block with the types that its file will have. Only formats with a decoder store types."""
         return block if self._decoder is None else without_pickles(block)
 
+    def set_retried_errors(self, texts: Sequence[str]) -> None:
+        """Chooses the errors of the storage that are retried."""
+        self._store = Store(self._store.filesystem, tuple(texts))
+
     def begin(self) -> bool:
         """Begins a write, unless the mode forbids it; reports whether it has."""
         if allowed := self._may_begin():
@@ -172,7 +180,7 @@ class FileSink(Datasink[list[str]]):
         return allowed
 
     def _may_begin(self) -> bool:
-        if self._filesystem.get_file_info(self._folder).is_file:
+        if self._store.info(self._folder).is_file:
             raise ValueError(f"{self._folder} is a file, but a dataset is written as a folder of files")
         if self._mode in (SaveMode.IGNORE, SaveMode.ERROR) and self._has_files():
             if self._mode == SaveMode.ERROR:
@@ -187,11 +195,11 @@ class FileSink(Datasink[list[str]]):
         self._target = f"{self._folder}/{_UNFINISHED}{self._id}" if self._is_local else self._folder
 
     def _create_target(self) -> None:
-        if self._is_local or (self._create and self._filesystem.type_name != "s3"):
-            self._filesystem.create_dir(self._target, recursive=self._create)
+        if self._is_local or (self._create and self._store.service != "s3"):
+            self._store.make_folder(self._target, recursive=self._create)
 
     def _has_files(self) -> bool:
-        return any(not file.path.startswith(f"{self._folder}/{_UNFINISHED}") for file in files_below(self._filesystem, self._folder))
+        return any(not file.path.startswith(f"{self._folder}/{_UNFINISHED}") for file in files_below(self._store, self._folder))
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> list[str]:
         return self._write_files(blocks, lambda number: default_name(self._id, ctx.task_idx, number, self._extension))
@@ -232,9 +240,9 @@ class FileSink(Datasink[list[str]]):
         if self._is_local and not os.path.isdir(self._target):
             raise FileNotFoundError(f"{self._folder} is not the same folder on this node: in a cluster, write to storage that all nodes share")
         path = f"{self._target}/{name}"
-        if self._partition_by and self._filesystem.type_name != "s3":
-            self._filesystem.create_dir(posixpath.dirname(path))
-        stream = closer.enter_context(self._filesystem.open_output_stream(path, **self._stream_args))
+        if self._partition_by and self._store.service != "s3":
+            self._store.make_folder(posixpath.dirname(path))
+        stream = closer.enter_context(self._store.create(path, **self._stream_args))
         return _OpenFile(closer, closer.enter_context(self._encoder(stream, first)), first.schema)
 
     def rewrites(self, tasks: Sequence[tuple[Sequence[str], Sequence[unify.BlockSchema]]]) -> list[Work]:
@@ -263,22 +271,46 @@ class FileSink(Datasink[list[str]]):
 
     def _rewrite(self, decoder: Decoder, name: str, schema: pa.Schema) -> list[Block]:
         """Replaces a file by one with another schema. A retry finds either the old file or the new one."""
-        new_name = self._replacement_name(name)
-        with self._filesystem.open_input_file(f"{self._target}/{name}") as source, contextlib.ExitStack() as closer:
-            blocks = decoder(source)
-            first = next(blocks)
+        new_name, path = self._replacement_name(name), f"{self._target}/{name}"
+        with self._local_copy(path) as source, contextlib.ExitStack() as closer:
+            try:
+                blocks = decoder(source)
+                first = next(blocks)
+            except ValueError:
+                if self._finish_replacing(path):
+                    return []
+                raise
             tables.check_columns(schema.names, first.column_names)  # an option of the writer may have renamed them
             file = self._open(new_name, unify.conform(first, schema), closer)
             for block in itertools.chain([first], blocks):
                 file.append(unify.conform(block, schema))
-        self._replace(f"{self._target}/{new_name}", f"{self._target}/{name}")
+        self._replace(f"{self._target}/{new_name}", path)
         return []
+
+    @contextlib.contextmanager
+    def _local_copy(self, path: str) -> Iterator[pa.NativeFile]:
+        """Opens a file for random access."""
+        if self._is_local:
+            with self._store.filesystem.open_input_file(path) as file:
+                yield file
+            return
+        with tempfile.TemporaryFile() as copy:
+            with self._store.open(path) as stream:
+                shutil.copyfileobj(stream, copy)
+            yield pa.PythonFile(copy, mode="r")
+
+    def _finish_replacing(self, path: str) -> bool:
+        """Replaces an incomplete file, if a task was killed while it copied the replacement over it. Reports whether that was so."""
+        found = [info for info in self._store.listing(posixpath.dirname(path)) if info.path.startswith(f"{path}.") and info.path.endswith(".new")]
+        if found:
+            self._replace(max(found, key=lambda info: info.size).path, path)
+        return bool(found)
 
     def _replacement_name(self, name: str) -> str:
         return f"{name}.new"
 
     def _replace(self, new_path: str, path: str) -> None:
-        self._filesystem.move(new_path, path)
+        self._store.move(new_path, path)
 
     def on_write_complete(self, write_result: WriteResult[list[str]]) -> None:
         names = list(itertools.chain.from_iterable(write_result.write_returns))
@@ -289,13 +321,18 @@ class FileSink(Datasink[list[str]]):
             raise
         if self._is_local:
             for name in names:
-                self._filesystem.create_dir(posixpath.dirname(f"{self._folder}/{name}"))
-                self._filesystem.move(f"{self._target}/{name}", f"{self._folder}/{name}")
-            self._filesystem.delete_dir(self._target)
-        if self._mode == SaveMode.OVERWRITE:
-            self._delete(lambda path: not self._is_own(path))
-        for name, new_name in renamed.items():  # This comes last, because _is_own knows the files of this write by their names.
-            self._filesystem.move(f"{self._folder}/{name}", f"{self._folder}/{new_name}")
+                self._store.make_folder(posixpath.dirname(f"{self._folder}/{name}"))
+                self._store.move(f"{self._target}/{name}", f"{self._folder}/{name}")
+            self._store.delete_folder(self._target)
+        kept, depth = set(names), len(self._partition_by) + 1
+
+        def is_surplus(path: str) -> bool:  # A listing may spell the folder in another way than the program does.
+            return "/".join(path.split("/")[-depth:]) not in kept if self._is_own(path) else self._mode == SaveMode.OVERWRITE
+
+        if self._mode == SaveMode.OVERWRITE or not self._is_local:
+            self._delete(is_surplus)
+        # This comes last, because the files of this write are known by their names.
+        at_once(lambda name: self._store.move(f"{self._folder}/{name}", f"{self._folder}/{renamed[name]}"), list(renamed))
 
     def _new_names(self, names: Sequence[str]) -> dict[str, str]:
         """Returns the names that the program has chosen. Raises ValueError if a file that must stay would be replaced."""
@@ -303,7 +340,7 @@ class FileSink(Datasink[list[str]]):
             return {}
         renamed = provided_names(self._names, names, one_row_each=self._rows_max == 1)
         if self._mode != SaveMode.OVERWRITE:
-            for info in self._filesystem.get_file_info([f"{self._folder}/{name}" for name in renamed.values()]):
+            for info in self._store.infos([f"{self._folder}/{name}" for name in renamed.values()]):
                 if info.is_file:
                     raise ValueError(f'{self._folder} already has a file {info.base_name}: use write_uuid in the names, or give mode="overwrite"')
         return renamed
@@ -311,7 +348,7 @@ class FileSink(Datasink[list[str]]):
     def on_write_failed(self, error: BaseException) -> None:
         with contextlib.suppress(OSError):  # the write's own error is the one to tell
             if self._is_local:
-                self._filesystem.delete_dir(self._target)
+                self._store.delete_folder(self._target)
             else:
                 self._delete(self._is_own)
 
@@ -328,6 +365,4 @@ class FileSink(Datasink[list[str]]):
                     elif not os.listdir(path):
                         os.rmdir(path)
             return
-        for file in files_below(self._filesystem, self._folder):
-            if is_unwanted(file.path):
-                self._filesystem.delete_file(file.path)
+        at_once(self._store.delete_file, [file.path for file in files_below(self._store, self._folder) if is_unwanted(file.path)])

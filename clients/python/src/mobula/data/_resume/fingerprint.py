@@ -6,7 +6,6 @@ import hashlib
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -16,23 +15,23 @@ import mobula
 from mobula._runtime_env.copies import temporary_root
 from mobula._runtime_env.sources import digest_sources
 from mobula._session.process import process
+from mobula._storage.store import Store, at_once
 from mobula.data._engine.source import Definition
 from mobula.data._engine.task import Step
-from mobula.data._io.paths import File
+from mobula.data._io.paths import File, infos_of
 from mobula.data._resume.digest import Hasher
 from mobula.data.checkpoint import InvalidCheckpointingOperators
 
 if TYPE_CHECKING:
-    from pyarrow.fs import FileSystem
+    from pyarrow.fs import FileInfo
 
 _INSTALLERS = ("pip", "setuptools", "uv", "wheel")
-_REQUESTS_AT_ONCE = 16
 _NEIGHBOURS_MAX = 1000
 
 
-def location(filesystem: FileSystem, path: str) -> str:
+def location(store: Store, path: str) -> str:
     """Returns a path with its kind of file system."""
-    return path if filesystem.type_name == "local" else f"{filesystem.type_name}://{path}"
+    return path if store.is_local else f"{store.filesystem.type_name}://{path}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,11 +118,8 @@ def _inputs(reader: Definition, hasher: Hasher) -> dict[str, str]:
     files = reader.files
     if files is None:
         return {"the reader": hasher.digest(reader.options)}
-    if all(file.filesystem.type_name == "local" for file in files.found):
-        states = list(map(_state, files.found))
-    else:
-        with ThreadPoolExecutor(_REQUESTS_AT_ONCE) as threads:
-            states = list(threads.map(_state, files.found))
+    found = list(zip(files.found, infos_of([(file.store, file.path) for file in files.found]), strict=True))
+    states = [_state(*each) for each in found] if all(file.store.is_local for file in files.found) else at_once(lambda each: _state(*each), found)
     inputs = {"the reader": hasher.digest((reader.options, files.stream_args))}
     for file, (name, state) in zip(files.found, states, strict=True):
         constants = [each for pair in files.constants(file).items() for each in pair]
@@ -131,15 +127,15 @@ def _inputs(reader: Definition, hasher: Hasher) -> dict[str, str]:
     return inputs
 
 
-def _state(file: File) -> tuple[str, str]:
+def _state(file: File, info: FileInfo) -> tuple[str, str]:
     """Returns a file's name and what shows a change of it. A file of a submission has another path and time in each attempt."""
-    root = temporary_root(file.path) if file.filesystem.type_name == "local" else None
-    name = os.path.relpath(file.path, root) if root else location(file.filesystem, file.path)
-    info = file.filesystem.get_file_info(file.path)
+    root = temporary_root(file.path) if file.store.is_local else None
+    name = os.path.relpath(file.path, root) if root else location(file.store, file.path)
     if info.mtime_ns is not None and not root:
-        return name, f"{info.size} {info.mtime_ns}"
+        unit_ns = 10**9 if file.store.service == "s3" else 1  # A listing of S3 has milliseconds, but the answer for one object has only seconds.
+        return name, f"{info.size} {info.mtime_ns // unit_ns * unit_ns}"
     digest = hashlib.sha256()
-    with file.filesystem.open_input_stream(file.path, compression=None) as stream:
+    with file.store.open(file.path) as stream:
         while chunk := stream.read(1 << 20):
             digest.update(chunk)
     return name, digest.hexdigest()

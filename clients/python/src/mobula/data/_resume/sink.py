@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from mobula._storage.disk import sync, sync_folders
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.tables import Block
 from mobula.data._blocks.unify import BlockSchema
@@ -17,7 +18,7 @@ from mobula.data._io.filenames import default_name
 from mobula.data._io.paths import files_below
 from mobula.data._io.sink import FileSink, SaveMode
 from mobula.data._resume.fingerprint import location
-from mobula.data._resume.storage import corrupt, sync, sync_folders
+from mobula.data._resume.storage import corrupt
 
 
 class Written(NamedTuple):
@@ -37,7 +38,7 @@ class ResumableSink(FileSink):
     @property
     def destination(self) -> str:
         """The folder with its kind of file system."""
-        return location(self._filesystem, self._folder)
+        return location(self._store, self._folder)
 
     def definition(self) -> object:
         """Returns what decides the format and the folders of the files."""
@@ -62,7 +63,7 @@ class ResumableSink(FileSink):
             sync_folders([self._target])
         for name in self._sizes(self._target):
             if self._is_own(name) and name not in committed:
-                self._filesystem.delete_file(f"{self._target}/{name}")
+                self._store.delete_file(f"{self._target}/{name}")
 
     def write_portion(self, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
         """Is the step of a write task, whose index is the portion's first row. It yields one row with a `Written`."""
@@ -82,7 +83,7 @@ class ResumableSink(FileSink):
             sync(paths)
             sync_folders(paths, self._target)
         if names:
-            sizes = {name: info.size for name, info in zip(names, self._filesystem.get_file_info(paths), strict=True)}
+            sizes = {name: info.size for name, info in zip(names, self._store.infos(paths), strict=True)}
             yield tables.table({"written": columns.pickled([Written(context.task_idx, sizes, schemas)])})
 
     def conversions(self, tasks: Sequence[Written]) -> list[Work]:
@@ -100,7 +101,7 @@ class ResumableSink(FileSink):
             sync([os.path.dirname(path)])
 
     def _sizes(self, folder: str) -> dict[str, int]:
-        return {file.path[len(folder) + 1 :]: file.size for file in files_below(self._filesystem, folder)}
+        return {file.path[len(folder) + 1 :]: file.size for file in files_below(self._store, folder)}
 
     def verify(self, expected: Mapping[str, int | None], *, published: bool = False) -> dict[str, int]:
         """Returns the sizes of files. Raises CheckpointCorruptError if one is missing, or differs from a size that is given."""
@@ -108,7 +109,7 @@ class ResumableSink(FileSink):
         found = self._sizes(folder)
         for name, size in expected.items():
             if name not in found:  # A network file system may have cached the listing.
-                if not (info := self._filesystem.get_file_info(f"{folder}/{name}")).is_file:
+                if not (info := self._store.info(f"{folder}/{name}")).is_file:
                     raise corrupt(f"the output file {folder}/{name}", "is missing")
                 found[name] = info.size
             if size not in (None, found[name]):
@@ -131,10 +132,10 @@ class ResumableSink(FileSink):
         """Gives the files their final names. Then it deletes the other files of this write, and those that the mode overwrites."""
         for name, final_name in final_names.items():
             source, path = f"{self._target}/{name}", f"{self._folder}/{final_name}"
-            if source != path and self._filesystem.get_file_info(source).is_file:
+            if source != path and self._store.info(source).is_file:
                 if self._is_local:
-                    self._filesystem.create_dir(posixpath.dirname(path))
-                self._filesystem.move(source, path)
+                    self._store.make_folder(posixpath.dirname(path))
+                self._store.move(source, path)
         self.verify({final_names[name]: size for name, size in sizes.items()}, published=True)
         kept = {f"{self._folder}/{name}" for name in final_names.values()}
         if self._is_local:

@@ -17,7 +17,7 @@ from mobula.data._engine.plan import Map, Node, then
 from mobula.data._engine.run import Run
 from mobula.data._engine.source import Definition, Read
 from mobula.data._engine.task import Step
-from mobula.data._io.paths import resolve
+from mobula.data._io.paths import Places
 from mobula.data._io.sink import FileSink, new_write_id
 from mobula.data._io.write_nodes import Rewrite
 from mobula.data._lazy import np
@@ -87,9 +87,9 @@ class CheckpointedWrite:
         step = Step(f"Write{sink.get_name()}", self._sink.write_portion, sink.min_rows_per_write or 0, light=type(sink) is FileSink)
         self._read, reader, self._stages = _split(then(plan, [step], compute))
 
-        filesystem, path = resolve(config.checkpoint_path, config.override_filesystem)
-        self._path, destination = location(filesystem, path), self._sink.destination
-        for other in [self._path, *(location(file.filesystem, file.path) for file in (reader.files.found if reader.files else ()))]:
+        store, path = Places(config.override_filesystem, context.retried_io_errors).resolve(config.checkpoint_path)
+        self._path, destination = location(store, path), self._sink.destination
+        for other in [self._path, *(location(file.store, file.path) for file in (reader.files.found if reader.files else ()))]:
             if f"{other}/".startswith(f"{destination}/"):
                 raise InvalidCheckpointingConfig(f"the checkpoint and the input must be outside the destination {destination}, but {other} is not")
         warn_if_temporary(path)
@@ -97,7 +97,7 @@ class CheckpointedWrite:
         fixed = {"id_column": repr(config.id_column), "the output": self._sink.layout()}
         steps = [each for stage in self._stages for each in stage.steps][:-1]
         self._fingerprint = Fingerprint.of(destination, fixed, reader, steps, self._sink.definition())
-        root = Folder(filesystem, path)
+        root = Folder(store, path)
         self._checkpoint, self._marker = Checkpoint(root, destination), CompletionMarker(root, destination)
         self._earlier = _earlier_writes.setdefault((self._path, destination), {}) if self._marker.position is None else {}
         self._position = self._marker.position or len(self._earlier)

@@ -1,0 +1,298 @@
+"""The operations on a file system of Arrow, with retries."""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import os
+import posixpath
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import IO, TYPE_CHECKING, Any, TypeVar
+
+from mobula._storage.fsspec_listing import list_folder
+from mobula._storage.retries import TRANSIENT_ERRORS, is_transient, retry
+
+if TYPE_CHECKING:
+    from pyarrow import NativeFile
+    from pyarrow.fs import FileInfo, FileSystem
+
+_T = TypeVar("_T")
+_Item = TypeVar("_Item")
+
+_REQUESTS_AT_ONCE = 32
+_CHUNK_BYTES = 8 << 20
+_LISTED_FROM = 256
+"""For so many paths in one folder, the folder is listed. A request lists 1,000 names, but the folder may have far more than are wanted."""
+_CODECS = {".bz2": "bz2", ".gz": "gzip", ".lz4": "lz4", ".zst": "zstd"}
+"""The endings by which Arrow detects a compression."""
+
+
+def at_once(function: Callable[[_Item], _T], items: Sequence[_Item]) -> list[_T]:
+    """Returns the results of a function that waits for requests, in order. After an error, the calls that have not started are dropped."""
+    if len(items) < 2:
+        return list(map(function, items))
+    with ThreadPoolExecutor(_REQUESTS_AT_ONCE, "mobula-storage") as threads:
+        return list(threads.map(function, items))
+
+
+@dataclass(frozen=True, slots=True)
+class Store:
+    """A file system whose operations outlast transient errors. ``retried`` has the texts by which those are known."""
+
+    filesystem: FileSystem
+    retried: tuple[str, ...] = TRANSIENT_ERRORS
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return Store, (self.filesystem,) if self.retried == TRANSIENT_ERRORS else (self.filesystem, self.retried)
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the paths are those of this machine."""
+        return bool(self.filesystem.type_name == "local")
+
+    @property
+    def service(self) -> str:
+        """Arrow's name for what stores the files, such as "s3", "gcs" or "abfs", even if fsspec or a subtree is in between."""
+        base, _ = self._unwrapped("")
+        protocol = getattr(self._fsspec(), "protocol", base.type_name)
+        name = protocol if isinstance(protocol, str) else protocol[0]
+        return "gcs" if name == "gs" else name
+
+    def retry(self, operation: Callable[[], _T], path: str) -> _T:
+        """Returns the result of an operation on a path that can be repeated."""
+        if (client := self._fsspec()) is not None:
+            client.invalidate_cache()  # fsspec keeps listings, which lack what other processes have written since.
+        return retry(operation, path, self.retried)
+
+    def info(self, path: str) -> FileInfo:
+        """Returns the type, size and time of a path."""
+        return self.retry(lambda: self.filesystem.get_file_info(path), path)
+
+    def infos(self, paths: Sequence[str]) -> list[FileInfo]:
+        """Returns ``info`` for each path, with few round trips."""
+        if self.is_local:
+            return list(map(self.info, paths))
+        crowded = [folder for folder, count in Counter(map(posixpath.dirname, paths)).items() if folder and count >= _LISTED_FROM]
+        known = {info.path: info for listed in at_once(self._try_listing, crowded) for info in listed if info.is_file}
+        others = [path for path in dict.fromkeys(paths) if path not in known]
+        known.update(zip(others, at_once(self.info, others), strict=True))
+        return [known[path] for path in paths]
+
+    def _try_listing(self, folder: str) -> list[FileInfo]:
+        try:
+            return self.listing(folder)
+        except OSError as error:
+            if is_transient(error, self.retried):
+                raise
+            return []  # The credentials may allow only reading.
+
+    def listing(self, folder: str, *, recursive: bool = False) -> list[FileInfo]:
+        """Returns what is in a folder, sorted. A folder that does not exist is empty."""
+        from pyarrow import fs
+
+        if (client := self._fsspec()) is None:
+            found = self.retry(lambda: self.filesystem.get_file_info(fs.FileSelector(folder, allow_not_found=True, recursive=recursive)), folder)
+        else:
+            found, folders = [], [folder]
+            while folders:
+                listings = at_once(lambda path: self.retry(lambda: list_folder(client, self._unwrapped(path)[1], path), path), folders)
+                level = [info for listed in listings for info in listed]
+                found += level
+                folders = [info.path for info in level if recursive and info.type == fs.FileType.Directory]
+        return sorted(found, key=lambda info: info.path)
+
+    def open_once(self, path: str, *, seekable: bool) -> NativeFile:
+        """Opens a file as it is stored, without retries. Raises FileNotFoundError."""
+        with self._doubting_absence(path):
+            return self.filesystem.open_input_file(path) if seekable else self.filesystem.open_input_stream(path, compression=None)
+
+    @contextlib.contextmanager
+    def _doubting_absence(self, path: str) -> Iterator[None]:
+        """Raises ConnectionError if fsspec reports a file as missing that exists. It does that if a request fails."""
+        try:
+            yield
+        except FileNotFoundError:
+            if self._fsspec() is not None and self.filesystem.get_file_info(path).is_file:
+                raise ConnectionError(f"fsspec did not find {path}, although the file exists") from None
+            raise
+
+    def read(self, path: str) -> bytes:
+        """Returns the content of a file as it is stored. Raises FileNotFoundError."""
+
+        def attempt() -> bytes:
+            with self.open_once(path, seekable=False) as stream:
+                return b"".join(iter(lambda: stream.read(_CHUNK_BYTES), b""))
+
+        return self.retry(attempt, path)
+
+    def open(self, path: str, compression: str | None = None, buffer_size: int | None = None) -> NativeFile:
+        """Opens a file as a stream, which continues at its position after a transient error. Raises FileNotFoundError."""
+        import pyarrow as pa
+
+        if self._is_plain():
+            return self.filesystem.open_input_stream(path, compression=compression, buffer_size=buffer_size)
+        raw = pa.PythonFile(_ResumingReader(self, path), mode="r")
+        return pa.input_stream(raw, compression=_codec(path, compression), buffer_size=buffer_size or _CHUNK_BYTES // 2)
+
+    @contextlib.contextmanager
+    def create(
+        self, path: str, compression: str | None = "detect", buffer_size: int | None = None, metadata: Mapping[str, str] | None = None
+    ) -> Iterator[NativeFile]:
+        """Gives a stream for a new file. A remote file is collected in a temporary file, because a failed upload must start again."""
+        import pyarrow as pa
+
+        if self._is_plain():
+            with self.filesystem.open_output_stream(path, compression=compression, buffer_size=buffer_size, metadata=metadata) as stream:
+                yield stream
+            return
+        with tempfile.TemporaryFile() as collected:
+            with open(collected.fileno(), "wb", closefd=False) as file:
+                with pa.output_stream(pa.PythonFile(file, mode="w"), compression=_codec(path, compression), buffer_size=buffer_size) as stream:
+                    yield stream
+            self.upload(lambda: _rewound(collected), path, metadata)
+
+    def upload(self, source: Callable[[], AbstractContextManager[Any]], path: str, metadata: Mapping[str, str] | None = None) -> None:
+        """Creates or overwrites a file. ``source`` opens the content at its beginning, once for each attempt."""
+
+        def attempt() -> None:
+            with source() as content, self.filesystem.open_output_stream(path, compression=None, metadata=metadata) as stream:
+                shutil.copyfileobj(content, stream, _CHUNK_BYTES)
+
+        self.retry(attempt, path)
+
+    def rename(self, source: str, target: str) -> bool:
+        """Moves a file with the service's own operation. Returns False if the service refuses that."""
+        if self._is_pattern(source) or self._is_pattern(target):
+            return False
+        has_failed = False
+
+        def attempt() -> None:
+            nonlocal has_failed
+            if has_failed and not self.filesystem.get_file_info(source).is_file and self.filesystem.get_file_info(target).is_file:
+                return  # Only the answer was lost.
+            has_failed = True
+            self.filesystem.move(source, target)
+
+        try:
+            self.retry(attempt, source)
+        except NotImplementedError:  # Azure cannot move without a hierarchical namespace.
+            return False
+        except OSError as error:  # S3 copies at most 5 GB in one request.
+            if self.is_local or is_transient(error, self.retried) or not self.info(source).is_file:
+                raise
+            return False
+        return True
+
+    def move(self, source: str, target: str) -> None:
+        """Moves a file, if necessary by copying it. The source exists until the target is complete."""
+        if not self.rename(source, target):
+            self.upload(lambda: self.open(source), target)
+            self.delete_file(source)
+
+    def make_folder(self, path: str, *, recursive: bool = True) -> None:
+        """Creates a folder. On an object store, it may still not exist until it has a file."""
+        self.retry(lambda: self.filesystem.create_dir(path, recursive=recursive), path)
+
+    def delete_file(self, path: str) -> None:
+        """Deletes a file if it exists."""
+
+        def attempt() -> None:
+            with self._doubting_absence(path):
+                if self._is_pattern(path):
+                    self._fsspec().rm_file(self._unwrapped(path)[1])
+                else:
+                    self.filesystem.delete_file(path)
+
+        with contextlib.suppress(FileNotFoundError):
+            self.retry(attempt, path)
+
+    def delete_folder(self, path: str) -> None:
+        """Deletes a folder with its contents, if it exists."""
+        with contextlib.suppress(FileNotFoundError):
+            if self._fsspec() is None:
+                self.retry(lambda: self.filesystem.delete_dir(path), path)
+                return
+            found = self.listing(path, recursive=True)
+            at_once(self.delete_file, [info.path for info in found if info.is_file])
+            for folder in [*(info.path for info in reversed(found) if not info.is_file), path]:
+                if self.info(folder).type.name == "Directory":  # On an object store, it has gone with its files unless an object marks it.
+                    with contextlib.suppress(OSError):
+                        self._remove_empty(self._unwrapped(folder)[1])
+
+    def _remove_empty(self, path: str) -> None:
+        client = self._fsspec()
+        if glob.has_magic(path):
+            client.rmdir(path)
+        else:
+            client.rm(path, recursive=True)
+
+    def _is_plain(self) -> bool:
+        """Reports whether streams need no retries."""
+        return self.is_local and self.retried == TRANSIENT_ERRORS
+
+    def _is_pattern(self, path: str) -> bool:
+        """Reports whether fsspec would take a path as a pattern, and so move or delete other files."""
+        return self._fsspec() is not None and glob.has_magic(self._unwrapped(path)[1])
+
+    def _unwrapped(self, path: str) -> tuple[FileSystem, str]:
+        """Returns the file system below any subtrees, and the path there."""
+        base = self.filesystem
+        while base.type_name == "subtree":
+            base, path = base.base_fs, base.base_path + path
+        return base, path
+
+    def _fsspec(self) -> Any:
+        client = getattr(getattr(self._unwrapped("")[0], "handler", None), "fs", None)
+        return client if hasattr(client, "invalidate_cache") else None
+
+
+def _codec(path: str, compression: str | None) -> str | None:
+    return _CODECS.get(os.path.splitext(path)[1]) if compression == "detect" else compression
+
+
+def _rewound(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
+    file.seek(0)
+    return contextlib.nullcontext(file)
+
+
+class _ResumingReader:
+    """Reads a file from its beginning, and opens it again at the same position after a transient error."""
+
+    def __init__(self, store: Store, path: str) -> None:
+        self._store, self._path, self._position = store, path, 0
+        self._stream: NativeFile | None = store.retry(lambda: store.open_once(path, seekable=False), path)
+        self.closed = False
+
+    def read(self, size: int) -> bytes:
+        data = self._store.retry(lambda: self._read_once(size), self._path)
+        self._position += len(data)
+        return data
+
+    def _read_once(self, size: int) -> bytes:
+        try:
+            if self._stream is None:
+                self._stream = self._store.open_once(self._path, seekable=True)
+                self._stream.seek(self._position)
+            return bytes(self._stream.read(size))
+        except Exception:
+            self._drop_stream()
+            raise
+
+    def _drop_stream(self) -> None:
+        stream, self._stream = self._stream, None
+        if stream is not None:
+            with contextlib.suppress(OSError):
+                stream.close()
+
+    def tell(self) -> int:
+        return self._position
+
+    def close(self) -> None:
+        self.closed = True
+        self._drop_stream()

@@ -1,0 +1,267 @@
+"""What the libraries promise on every kind of storage. The slow cases run on real servers, behind a proxy that injects faults."""
+
+import contextlib
+import gzip
+import io
+import os
+import signal
+import subprocess
+import sys
+import time
+import zipfile
+import zlib
+from functools import partial
+from pathlib import Path
+
+import cloudpickle
+import psutil
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from support.eventually import eventually
+from support.s3 import SECRET
+
+import mobula
+from mobula import data, train, tune
+from mobula._storage import whole
+from mobula._storage.store import at_once
+from mobula.air._location import locate
+from mobula.data.checkpoint import CheckpointConfig
+from mobula.data.expressions import download
+from mobula.exceptions import RuntimeEnvSetupError
+
+pytestmark = pytest.mark.usefixtures("node")
+
+SEED = int(os.environ.get("MOBULA_STORAGE_SEED", "1"))
+SERVERS = ("s3", "s3fs", "azure")
+KEYS = ("run#2", "my data", "münchen", "run?2", "100%", "a+b&c=d", "run[1]", "run*")
+
+
+def on(*kinds, quick=()):
+    cases = [pytest.param(kind, marks=[] if kind in quick else pytest.mark.slow) for kind in kinds or ("local", "flat", *SERVERS)]
+    return pytest.mark.parametrize("bucket", cases, indirect=True)
+
+
+@pytest.fixture
+def faulty(bucket, request):
+    """The bucket, of whose requests one in twenty gets a fault."""
+    if bucket.proxy:
+        bucket.proxy.configure(SEED + zlib.crc32(request.node.name.encode()), rate=0.05)
+    yield bucket
+    if bucket.proxy:
+        print(f"seed {SEED}: {bucket.proxy.requests()} requests, faults {bucket.proxy.faults()}")
+
+
+def ids(bucket, key, read=data.read_parquet):
+    return sorted(row["id"] for row in read(bucket.path(key), filesystem=bucket.given).take_all())
+
+
+def sparse(row):
+    return {**row, "note": "late" if row["id"] >= 20 else None}
+
+
+def run_config(bucket, name="run", **options):
+    return train.RunConfig(name=name, storage_path=bucket.path("runs"), storage_filesystem=bucket.given, verbose=0, **options)
+
+
+def count_to(last, pause=lambda step: None):
+    """Reports each step with a checkpoint, and returns the step from which it has resumed."""
+    first = resumed.to_dict()["step"] if (resumed := train.get_checkpoint()) else 0
+    for step in range(first + 1, last + 1):
+        train.report({"step": step}, train.Checkpoint.from_dict({"step": step}))
+        pause(step)
+    return first
+
+
+@on(quick=("local", "flat", "s3"))
+def test_any_key_names_its_own_files(bucket):
+    for key in ("run", "run1", *KEYS):
+        bucket.put(f"{key}/old.txt", key.encode())
+    texts = data.read_text([bucket.path(f"{key}/old.txt") for key in KEYS], filesystem=bucket.given, override_num_blocks=1)
+    assert [row["text"] for row in texts.take_all()] == list(KEYS)
+    rows = data.from_items([bucket.path(f"{key}/old.txt") for key in KEYS], override_num_blocks=1)
+    assert [row["b"].decode() for row in rows.with_column("b", download("item", filesystem=bucket.given)).take_all()] == list(KEYS)
+    for key in KEYS:
+        data.range(1).write_json(bucket.path(key), filesystem=bucket.given, mode="overwrite")
+    assert sorted(key.partition("/")[0] for key in bucket.keys() if key.endswith(".json")) == sorted(KEYS)
+    for key in KEYS:
+        place = locate(f"{bucket.root}/{key}" if bucket.store.is_local else bucket.path(key), bucket.given)
+        (place / "state").write(b"new")
+        assert (place / "state").read() == b"new" and len(place.entries()) == 2
+        place.delete()
+    assert bucket.keys() == ["run/old.txt", "run1/old.txt"]
+
+
+@on(quick=("flat",))
+def test_a_write_has_each_row_once(faulty):
+    rows = data.range(40, override_num_blocks=4).map(sparse)
+    rows.write_parquet(faulty.path("sparse"), filesystem=faulty.given)
+    names = data.datasource.FilenameProvider("named", "csv.gz")
+    for _ in range(2):
+        options = {"filename_provider": names, "mode": "overwrite", "arrow_open_stream_args": {"compression": "gzip"}}
+        rows.write_csv(faulty.path("named"), filesystem=faulty.given, **options)
+    assert ids(faulty, "sparse") == ids(faulty, "named", data.read_csv) == list(range(40))
+    assert len(faulty.keys()) == 8 and all(key.startswith("named/named_") or key.endswith(".parquet") for key in faulty.keys())
+
+
+@on(quick=("flat",))
+def test_a_write_has_each_row_once_after_its_worker_is_killed(faulty, tmp_path):
+    class Dying(data.RowBasedFileDatasink):
+        def write_row_to_file(self, row, file):
+            file.write(b'{"id": %d}\n' % row["id"])
+            if row["id"] == 2 and not (tmp_path / "killed").exists():
+                (tmp_path / "killed").touch()
+                self._store.upload(lambda: io.BytesIO(b'{"id": 0}\n'), f"{self._target}/{self._id}_only_in_this_attempt.json")
+                os.kill(os.getpid(), signal.SIGKILL)
+
+    data.range(4, override_num_blocks=1).write_datasink(Dying(faulty.path("out"), file_format="json", filesystem=faulty.given))
+    assert ids(faulty, "out", data.read_json) == [0, 1, 2, 3]
+
+
+@on(*SERVERS)
+def test_large_files_arrive_whole(faulty):
+    content = os.urandom(24 << 20)
+    faulty.put("large.bin.gz", gzip.compress(content, 0))
+    assert data.read_binary_files(faulty.path("large.bin.gz"), filesystem=faulty.given).take_all() == [{"bytes": content}]
+    pq.write_table(pa.table({"id": range(200_000)}), file := io.BytesIO(), row_group_size=5000)
+    faulty.put("large.parquet", file.getvalue())
+    assert ids(faulty, "large.parquet") == list(range(200_000))
+
+
+def killed_at_mark(program, folder):
+    """Runs a function in a driver with a node of its own, and kills all of their processes when the file "mark" appears."""
+    (folder / "program").write_bytes(cloudpickle.dumps(program))
+    code = "import mobula, pickle; mobula.init(num_cpus=2); pickle.load(open('program', 'rb'))()"
+    variables = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, [Path(__file__).parent, Path(__file__).parents[2]]))}
+    with subprocess.Popen([sys.executable, "-c", code], cwd=folder, env=variables) as driver:
+        try:
+            eventually(lambda: (folder / "mark").exists() or driver.poll() is not None, "the mark", seconds=240)
+            assert driver.poll() is None
+            for process in [psutil.Process(driver.pid), *psutil.Process(driver.pid).children(recursive=True)]:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    process.kill()
+        finally:
+            driver.kill()
+
+
+def mark_and_wait(folder):
+    (folder / "mark").touch()
+    time.sleep(300)
+
+
+def checkpointed_write(output, checkpoint, filesystem, folder):
+    def convert(row):
+        with open(folder / "calls", "a") as calls:
+            calls.write("x")
+        if row["id"] == 39 and not (folder / "mark").exists():
+            eventually(lambda: any(name.endswith(".record") for name in locate(checkpoint, filesystem).walk()), "a commit", seconds=200, pause=0.2)
+            mark_and_wait(folder)
+        return sparse(row)
+
+    rows = data.range(40).map(convert)
+    rows.context.checkpoint_config = CheckpointConfig("id", checkpoint, override_filesystem=filesystem, checkpoint_version=os.getpid())
+    rows.write_parquet(output, filesystem=filesystem)
+
+
+@on()
+def test_a_write_resumes_after_its_driver_is_killed(faulty, tmp_path):
+    write = partial(checkpointed_write, faulty.path("out"), faulty.path("checkpoint"), faulty.given, tmp_path)
+    killed_at_mark(write, tmp_path)
+    (tmp_path / "calls").unlink()
+    write()
+    assert ids(faulty, "out") == list(range(40)) and len((tmp_path / "calls").read_text()) < 40
+    assert all(key.startswith("out/") for key in faulty.keys())
+
+
+@on()
+def test_a_training_resumes_after_its_driver_is_killed(faulty, tmp_path):
+    def pause(step):
+        if step == 3:  # The driver has stored the report before this one.
+            mark_and_wait(tmp_path)
+
+    config = run_config(faulty, checkpoint_config=train.CheckpointConfig(num_to_keep=1))
+    killed_at_mark(lambda: train.DataParallelTrainer(lambda: count_to(5, pause), run_config=config).fit(), tmp_path)
+    result = train.DataParallelTrainer(lambda: count_to(5), run_config=config).fit()
+    assert result.return_value == 3 and result.checkpoint.to_dict() == {"step": 5}
+
+
+@on("flat", "azure", quick=("flat",))
+def test_a_training_resumes_if_a_kill_has_emptied_its_files(bucket):
+    train.DataParallelTrainer(lambda: count_to(2), run_config=run_config(bucket)).fit()
+    for name in "checkpoint_manager_snapshot.json", "result.json":
+        bucket.put(f"runs/run/{name}", b"")
+    result = train.DataParallelTrainer(lambda: count_to(3), run_config=run_config(bucket)).fit()
+    assert result.return_value == 2 and list(result.metrics_dataframe["step"]) == [1, 2, 3]
+
+
+@on(quick=("flat",))
+def test_an_experiment_starts_and_is_restored(faulty, tmp_path):
+    def trial(config):
+        if not count_to(3 if (tmp_path / "repaired").exists() else 2):
+            raise KeyError("broken")
+
+    assert tune.Tuner(trial, run_config=run_config(faulty)).fit().errors
+    (tmp_path / "repaired").touch()
+    (result,) = tune.Tuner.restore(faulty.path("runs/run"), trial, resume_errored=True, storage_filesystem=faulty.given).fit()
+    assert list(result.metrics_dataframe["step"]) == [1, 2, 3] and result.checkpoint.to_dict() == {"step": 3}
+
+
+@on(quick=("flat",))
+def test_a_checkpoint_keeps_its_empty_folders_and_its_metadata(faulty, tmp_path):
+    (tmp_path / "source/empty").mkdir(parents=True)
+    checkpoint = train.Checkpoint(faulty.path("saved"), faulty.given)
+    locate(tmp_path / "source").copy_to(checkpoint.location)
+    checkpoint.set_metadata({"a": 1})
+    with checkpoint.as_directory() as directory:
+        assert sorted(os.listdir(directory)) == [".metadata.json", "empty"] and not os.listdir(f"{directory}/empty")
+
+
+@on(quick=("local", "flat", "s3"))
+def test_a_small_file_is_replaced_and_deleted(bucket):
+    path = f"{bucket.root}/state"
+    for content in b"first", b"", b"third", b"fourth":
+        whole.write(bucket.store, path, content)
+        assert whole.read(bucket.store, path) == content
+    whole.delete(bucket.store, path)
+    assert not bucket.keys()
+
+
+@on("s3", "azure", quick=("s3",))
+def test_throttling_outlasts_the_attempts_of_the_client(bucket):
+    upload = "POST" if bucket.template else "PUT"
+    bucket.put("in.txt", b"text")
+    for method, part in ("GET", "in.txt"), (upload, "/out/"), (upload, "snapshot.json"):
+        bucket.proxy.throttle(method, part)
+    data.read_text(bucket.path("in.txt"), filesystem=bucket.given).write_json(bucket.path("out"), filesystem=bucket.given)
+    assert data.read_json(bucket.path("out"), filesystem=bucket.given).take_all() == [{"text": "text"}]
+    train.DataParallelTrainer(lambda: count_to(1), run_config=run_config(bucket)).fit()
+    assert bucket.proxy.faults()["throttle"] == 12
+
+
+@on("s3", quick=("s3",))
+def test_a_working_dir_is_fetched_from_a_bucket(bucket):
+    with zipfile.ZipFile(content := io.BytesIO(), "w") as archive:
+        archive.writestr("project/answer.txt", "42")
+    bucket.put("code #1.zip", content.getvalue())
+    bucket.proxy.throttle("GET", "code")
+    read = mobula.remote(lambda: Path("answer.txt").read_text())
+    assert mobula.get(read.options(runtime_env={"working_dir": bucket.path("code #1.zip")}).remote()) == "42"
+    with pytest.raises(RuntimeEnvSetupError, match=r"absent\.zip") as caught:
+        mobula.get(read.options(runtime_env={"working_dir": bucket.path("absent.zip")}).remote())
+    assert SECRET not in str(caught.value)
+
+
+@on("s3")
+@pytest.mark.parametrize(("reader", "folders"), [("binary_files", 1), ("binary_files", 2000), ("csv", 1), ("json", 1), ("parquet", 1)])
+def test_a_read_of_2000_listed_objects_starts_soon(bucket, reader, folders):
+    pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
+    content = {"parquet": file.getvalue(), "json": b'{"id": 1}\n'}.get(reader, b"id\n1\n")
+    keys = [f"{number % folders}/{number}.{reader}" for number in range(2000)]
+    at_once(lambda key: bucket.put(key, content), keys)
+    bucket.proxy.configure(delay_s=0.03)
+    began = time.monotonic()
+    rows = getattr(data, f"read_{reader}")([bucket.path(key) for key in keys])
+    seconds = time.monotonic() - began
+    print(f"read_{reader}, {folders} folders: {seconds:.1f} s and {bucket.proxy.requests()} requests before the first task")
+    assert bucket.proxy.requests() < 10 + 2000 * (folders > 1 or reader == "parquet")
+    assert seconds < 30 and rows.take(1)  # One request after the other would take a minute.

@@ -1,0 +1,257 @@
+"""The parts of the storage layer, without a server."""
+
+import errno
+import fcntl
+import io
+import itertools
+import os
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from buckets import Flat, flat_bucket
+from pyarrow import fs
+
+from mobula import data
+from mobula._storage import disk, retries, whole
+from mobula._storage.store import Store
+from mobula._storage.uris import Resolver, Uri, redact
+from mobula.data._io import encoders, parquet
+from mobula.data._io.paths import File
+from mobula.data._io.sink import FileSink
+
+BUSY = "AWS Error SLOW_DOWN during GetObject operation"
+OFFLINE = "region=us-east-1&endpoint_override=127.0.0.1:1"
+
+
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch):
+    monkeypatch.setattr(retries, "PAUSES_S", [0] * len(retries.PAUSES_S))
+
+
+class Killed(BaseException):
+    """Stops an operation without a retry."""
+
+
+@pytest.mark.parametrize(
+    ("text", "path", "options"),
+    [
+        ("s3://b/run#2", "b/run#2", ""),
+        ("s3://b/run?2", "b/run?2", ""),
+        ("s3://b/why?/x=1?region=r&scheme=http", "b/why?/x=1", "region=r&scheme=http"),
+        ("s3://u:p@b/my%20data", "b/my data", ""),
+        ("gs://b/top10%files", "b/top10%files", ""),
+        ("abfss://box@account.dfs.core.windows.net/a b", "box/a b", ""),
+        ("file:///data/a?b=c", "/data/a?b=c", ""),
+    ],
+)
+def test_a_uri_has_any_key(text, path, options):
+    assert (Uri.parse(text).path, Uri.parse(text).options) == (path, options)
+
+
+def test_the_uris_of_a_bucket_share_a_client():
+    resolver = Resolver()
+    (first, path), (second, _) = (resolver.resolve(f"s3://u:p@b/{key}?{OFFLINE}") for key in ("a#1/", "b"))
+    assert first is second and path == "b/a#1"
+    assert resolver.resolve(f"s3://anonymous@b/a?{OFFLINE}")[0].__reduce__()[1][0]["anonymous"]
+    assert data.Partitioning("dir", f"s3://u:p@b/a%20b?{OFFLINE}", ["k"]).parse("b/a b/1/x") == {"k": "1"}
+
+
+@pytest.mark.parametrize("text", [f"s3://user:secret@b/a?wrong=1&{OFFLINE}", f"s3://user:secret/secret@b/a?{OFFLINE}", "other://user:secret@b/a#1"])
+def test_an_invalid_uri_is_refused_without_its_password(text):
+    with pytest.raises(ValueError, match=r"\*\*\*@b/a") as caught:
+        Resolver().resolve(text)
+    assert "secret" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("https://ann:p@ss@host/a.zip?sig=x: refused", "https://***@host/a.zip?***: refused"),
+        ("git+https://token@host/repo@v1", "git+https://***@host/repo@v1"),
+        ("http://host:80/a@b", "http://host:80/a@b"),
+        ("abfss://box@account.dfs.core.windows.net/a", "abfss://box@account.dfs.core.windows.net/a"),
+    ],
+)
+def test_logins_and_queries_are_hidden(text, shown):
+    assert redact(text) == shown
+
+
+@pytest.mark.parametrize(
+    ("error", "calls"), [(OSError(BUSY), 10), (ConnectionResetError(), 10), (OSError("denied"), 1), (FileNotFoundError(BUSY), 1)]
+)
+def test_only_transient_errors_are_retried_and_nested_retries_do_not_multiply(error, calls):
+    made = []
+
+    def fail():
+        made.append(1)
+        raise error
+
+    with pytest.raises(type(error)):
+        retries.retry(lambda: retries.retry(fail, "inner"), "outer")
+    assert len(made) == calls
+
+
+def test_retried_io_errors_chooses_what_is_retried(tmp_path):
+    failures = ["odd", "odd", BUSY]
+
+    class Odd(Flat):
+        def get_file_info(self, paths):
+            if failures:
+                raise OSError(failures.pop(0))
+            return super().get_file_info(paths)
+
+    bucket, context = flat_bucket(tmp_path, Odd), data.DataContext(retried_io_errors=["odd"])
+    with data.DataContext.current(context), pytest.raises(OSError, match="SLOW_DOWN"):
+        data.read_text(bucket.path("a"), filesystem=bucket.given)
+    assert "AWS Error SLOW_DOWN" in data.DataContext().retried_io_errors
+    with pytest.raises(TypeError, match="list of strings"):
+        context.retried_io_errors = "odd"
+
+
+def test_reads_continue_where_an_error_has_interrupted_them(tmp_path):
+    reads = itertools.count(1)
+
+    class Unsteady(io.BytesIO):
+        def read(self, size=-1):
+            content = super().read(size)
+            if next(reads) in (2, 5):
+                raise OSError(BUSY)
+            return content
+
+    class Handler(Flat):
+        def open_input_file(self, path):
+            return pa.PythonFile(Unsteady(self._file(path).read_bytes()), mode="r")
+
+    bucket = flat_bucket(tmp_path, Handler)
+    bucket.put("bytes", content := os.urandom(1000))
+    with bucket.store.open("bucket/bytes", buffer_size=100) as stream:
+        assert b"".join(iter(lambda: stream.read(50), b"")) == content
+
+
+def test_parquet_yields_no_row_twice_after_an_error(tmp_path, monkeypatch):
+    failures, original = [2, 1, 3], pq.ParquetFile.iter_batches
+
+    def unsteady(*arguments, **keywords):
+        yield from itertools.islice(original(*arguments, **keywords), failures[0] if failures else None)
+        if failures and failures.pop(0):
+            raise OSError(BUSY)
+
+    monkeypatch.setattr(pq.ParquetFile, "iter_batches", unsteady)
+    pq.write_table(pa.table({"id": range(50)}), file := io.BytesIO())
+    (bucket := flat_bucket(tmp_path)).put("a", file.getvalue())
+    batches = parquet._batches(File(bucket.store, "bucket/a", 0), [0], 10, ["id"])
+    assert pa.Table.from_batches(batches)["id"].to_pylist() == list(range(50))
+
+
+def dying_bucket(folder, kills):
+    """Returns a bucket that takes a value from a list whenever it has emptied a file, and stops the writer if that value is true."""
+
+    class Dying(Flat):
+        def open_output_stream(self, path, metadata):
+            stream = super().open_output_stream(path, metadata)
+            if not path.endswith(".tmp") and kills and kills.pop(0):
+                raise Killed
+            return stream
+
+    return flat_bucket(folder, Dying)
+
+
+def test_a_file_has_its_old_or_new_content_after_any_series_of_kills(tmp_path):
+    for series in itertools.product([[True], [False, True], []], repeat=3):
+        store = dying_bucket(tmp_path, kills := []).store
+        whole.write(store, "bucket/state", old := b"start")
+        for number, plan in enumerate(series):
+            kills[:] = plan
+            try:
+                whole.write(store, "bucket/state", new := b"%d" % number)
+            except Killed:
+                allowed = old, new
+            else:
+                allowed = (new,)
+            old = whole.read(store, "bucket/state")
+            assert old in allowed
+
+
+def test_a_rewrite_that_is_killed_while_it_copies_is_finished_by_its_retry(tmp_path):
+    bucket = dying_bucket(tmp_path, [False, False, True])
+    pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
+    bucket.put("out/a.parquet", file.getvalue())
+    sink = FileSink("bucket/out", "parquet", lambda stream, first: encoders.parquet({}, stream, first), {"filesystem": bucket.given})
+    sink.begin()
+    schema = pa.schema({"id": pa.int64(), "note": pa.string()})
+    with pytest.raises(Killed):
+        sink._rewrite(encoders.parquet_blocks, "a.parquet", schema)
+    sink._rewrite(encoders.parquet_blocks, "a.parquet", schema)
+    assert bucket.keys() == ["out/a.parquet"]
+    assert pq.read_table(pa.BufferReader(bucket.store.read("bucket/out/a.parquet"))).to_pylist() == [{"id": 1, "note": None}]
+
+
+@pytest.mark.parametrize("failure", ["too large", "lost answer"])
+def test_a_move_succeeds_if_the_service_refuses_it_or_its_answer_is_lost(tmp_path, failure):
+    class Moving(Flat):
+        def move(self, source, target):
+            if failure == "too large":
+                raise OSError("The specified copy source is larger than the maximum allowable size")
+            self._file(source).rename(self._file(target))
+            raise ConnectionResetError
+
+    (bucket := flat_bucket(tmp_path, Moving)).put("a", b"content")
+    bucket.store.move("bucket/a", "bucket/b")
+    assert bucket.keys() == ["b"] and bucket.store.read("bucket/b") == b"content"
+
+
+def test_a_failed_request_of_fsspec_makes_no_file_seem_missing(tmp_path):
+    from fsspec.implementations.local import LocalFileSystem
+
+    calls = itertools.count()
+
+    class Unsteady(LocalFileSystem):
+        def isfile(self, path):
+            return next(calls) % 2 == 1 and super().isfile(path)
+
+        def ls(self, path, **options):
+            if next(calls) % 2 == 0:
+                raise ConnectionResetError
+            return super().ls(path, **options)
+
+    (tmp_path / "a").write_text("content")
+    store = Store(fs.SubTreeFileSystem(str(tmp_path.parent), fs.PyFileSystem(fs.FSSpecHandler(Unsteady()))))
+    (info,) = store.listing(tmp_path.name, recursive=True)
+    assert store.read(info.path) == b"content"
+
+
+@pytest.mark.parametrize("may_list", [True, False])
+def test_many_paths_of_a_folder_are_looked_up_with_one_listing(tmp_path, may_list):
+    asked = []
+
+    class Counting(Flat):
+        def get_file_info(self, paths):
+            asked.extend(paths)
+            return [fs.FileInfo(path, fs.FileType.NotFound) for path in paths]
+
+        def get_file_info_selector(self, selector):
+            if not may_list:
+                raise PermissionError
+            return [fs.FileInfo(f"bucket/{number}", fs.FileType.File, size=number) for number in range(299)]
+
+    paths = [f"bucket/{number}" for number in range(300)]
+    assert [info.path for info in flat_bucket(tmp_path, Counting).store.infos(paths)] == paths
+    assert len(asked) == (1 if may_list else 300)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_a_sync_flushes_the_drive_where_the_system_has_a_call_for_that(tmp_path, monkeypatch, is_refused):
+    calls = []
+
+    def control(descriptor, command):
+        calls.append(command)
+        if is_refused:
+            raise OSError(errno.ENOTSUP, "not supported")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+        patch.setattr(fcntl, "fcntl", control)
+        patch.setattr(os, "fsync", lambda descriptor: calls.append("fsync"))
+        disk.sync([str(tmp_path)])
+    assert calls == [51, "fsync"][: 1 + is_refused]
