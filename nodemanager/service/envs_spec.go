@@ -12,6 +12,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
@@ -66,7 +67,7 @@ func parseRuntimeEnv(text string) (runtimeEnv, error) {
 		return r, fmt.Errorf("config.start of a runtime environment is %q; it can be fork or spawn", s)
 	}
 	if r.NPM && !artifact.IsSnapshot(r.WorkingDir) {
-		return r, fmt.Errorf("npm needs a working_dir that the driver has sent to its node, not %q", r.WorkingDir)
+		return r, fmt.Errorf("npm needs a working_dir that the driver has sent to its node, not %q", redact.URLs(r.WorkingDir))
 	}
 	if reason := invalidEnv(r.EnvVars); reason != "" {
 		return r, fmt.Errorf("env_vars of a runtime environment: %s", reason)

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -86,7 +87,7 @@ func (ls *lister) actorRow(a *actor) *mobulav1.ActorInfo {
 	row := &mobulav1.ActorInfo{
 		Record: record, WaitingCalls: uint64(a.Waiting()), RunningCalls: uint64(len(a.InFlight())),
 		CallSite: a.creation.from.callSite(a.creation.first.CallSite), Labels: a.tmpl.options.GetLabels(),
-		Resources: a.tmpl.resources(), RuntimeEnv: a.tmpl.options.GetRuntimeEnv(),
+		Resources: a.tmpl.resources(), RuntimeEnv: redact.URLs(a.tmpl.options.GetRuntimeEnv()),
 	}
 	if calls := a.InFlight(); len(calls) > 0 && taskBehind(calls[0]).worker() != nil {
 		waiting := uint64(len(calls) - len(callsWithRoom(&a.Actor)))

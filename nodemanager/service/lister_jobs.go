@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
@@ -62,7 +63,8 @@ func (ls *lister) runtimeEnvRows(j *job) []*mobulav1.RuntimeEnvInfo {
 	var rows []*mobulav1.RuntimeEnvInfo
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		row := &mobulav1.RuntimeEnvInfo{
-			JobId: bytes.Clone(j.id[:]), RuntimeEnv: texts[key], State: mobulav1.RuntimeEnvState_RUNTIME_ENV_STATE_READY, Workers: workers[key], NodeId: bytes.Clone(ls.id[:]),
+			JobId: bytes.Clone(j.id[:]), RuntimeEnv: redact.URLs(texts[key]), State: mobulav1.RuntimeEnvState_RUNTIME_ENV_STATE_READY,
+			Workers: workers[key], NodeId: bytes.Clone(ls.id[:]),
 		}
 		if e := j.workers.environments[key]; e != nil {
 			row.State, row.SetupNs = e.state.public(), e.took

@@ -7,6 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
@@ -190,7 +191,7 @@ func (ls *lister) finishedTaskRow(e *finishedTask) *mobulav1.TaskInfo {
 func (t *template) row(name string) *mobulav1.TaskInfo {
 	row := &mobulav1.TaskInfo{
 		JobId: bytes.Clone(t.job.id[:]), Function: t.name, Kind: t.kind, Name: name, Labels: t.options.GetLabels(),
-		Language: t.language, Resources: t.resources(), RuntimeEnv: t.options.GetRuntimeEnv(),
+		Language: t.language, Resources: t.resources(), RuntimeEnv: redact.URLs(t.options.GetRuntimeEnv()),
 	}
 	if t.group != nil {
 		row.PlacementGroupId = bytes.Clone(t.group.id[:])

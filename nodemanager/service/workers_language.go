@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
@@ -124,7 +125,7 @@ func movePaths(command []string, from, to string) []string {
 func (r *runtimeEnv) notForNode() string {
 	switch {
 	case fetched(r.WorkingDir):
-		return "the working_dir of a TypeScript function must be a directory on this machine, not " + r.WorkingDir
+		return "the working_dir of a TypeScript function must be a directory on this machine, not " + redact.URLs(r.WorkingDir)
 	case len(r.PyModules) > 0 || r.PyExecutable != "" || len(r.Pip) > 0 || len(r.UV) > 0 || len(r.Conda) > 0:
 		return "the runtime environment of a TypeScript function supports only env_vars and working_dir; install packages in that directory with npm"
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/mobula-dev/mobula/internal/httproute"
+	"github.com/mobula-dev/mobula/internal/redact"
 )
 
 // hidden replaces the value of an environment variable, as it does on the dashboard.
@@ -15,7 +16,7 @@ func hidesEnvVars(r *http.Request) bool {
 	return httproute.CallerOf(r.Context()).Role < httproute.Submit
 }
 
-// hideEnvVars hides the values of env_vars at any depth of a value, in place.
+// hideEnvVars hides the values of env_vars, and the logins in runtime environments, at any depth of a value, in place.
 func hideEnvVars(value any) {
 	switch v := value.(type) {
 	case []any:
@@ -29,11 +30,23 @@ func hideEnvVars(value any) {
 				v[key] = withoutValues(item)
 			case "serialized_runtime_env":
 				v[key] = serializedWithoutValues(item)
+			case "runtime_env":
+				hideEnvVars(item)
+				v[key] = withoutLogins(item)
 			default:
 				hideEnvVars(item)
 			}
 		}
 	}
+}
+
+// withoutLogins returns a runtime environment without the secrets in its URLs.
+func withoutLogins(runtimeEnv any) any {
+	text, _ := json.Marshal(runtimeEnv) // It was parsed from JSON.
+	if shown := redact.URLs(string(text)); shown != string(text) {
+		return json.RawMessage(shown)
+	}
+	return runtimeEnv
 }
 
 func withoutValues(envVars any) any {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
@@ -116,6 +117,15 @@ func (e RuntimeEnv) Redacted() RuntimeEnv {
 	return e.With("env_vars", vars)
 }
 
+// WithoutLogins returns the environment without the secrets in its URLs.
+func (e RuntimeEnv) WithoutLogins() RuntimeEnv {
+	shown := make(RuntimeEnv, len(e))
+	for field, value := range e {
+		shown[field] = json.RawMessage(redact.URLs(string(value)))
+	}
+	return shown
+}
+
 // URIs returns the working directory, if there is one, and the modules.
 func (e Environment) URIs() []string {
 	if e.WorkingDir == "" {
@@ -134,6 +144,9 @@ func (e Environment) Packages() []string {
 	}
 	return names
 }
+
+// fetchedSchemes are those of the URIs that the Python client fetches.
+var fetchedSchemes = []string{"file", "http", "https", "s3", "gs", "azure", "abfs", "abfss"}
 
 // urisMax limits the directories and modules of an environment, because the owner keeps a file open for each package.
 const urisMax = 64
@@ -156,8 +169,9 @@ func (e Environment) check() error {
 			if err := CheckPackageName(rest); err != nil {
 				return err
 			}
-		case rest == "" || !slices.Contains([]string{"file", "http", "https"}, scheme):
-			return fmt.Errorf("%.200q in runtime_env is not a gcs://, file://, http:// or https:// URI: upload a local directory as a package first", uri)
+		case rest == "" || !slices.Contains(fetchedSchemes, scheme):
+			return fmt.Errorf("%.200q in runtime_env is not a gcs:// URI, or one with the scheme %s: upload a local directory as a package first",
+				redact.URLs(uri), strings.Join(fetchedSchemes, ", "))
 		}
 	}
 	return nil

@@ -137,7 +137,7 @@ var requests = map[string]string{
 	`"runtime_env":{"env_vars":{"A":1}}`:                  "object of strings",
 	`"runtime_env":{"env_vars":{"A=B":""}}`:               "A=B",
 	`"runtime_env":{"env_vars":{"MOBULA_ROLE":"worker"}}`: "belongs to Mobula",
-	`"runtime_env":{"working_dir":"s3://b/a.zip"}`:        "not a gcs://",
+	`"runtime_env":{"working_dir":"ftp://u:p@b/a"}`:       `"ftp://***@b/a" in runtime_env is not a gcs://`,
 	`"runtime_env":{"py_modules":["gcs://../a.zip"]}`:     "package name",
 }
 
@@ -172,4 +172,15 @@ func FuzzDecoders(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestAnArchiveMayBeInABucketAndItsLoginIsNotShown(t *testing.T) {
+	t.Parallel()
+	env := RuntimeEnv{}.With("working_dir", "s3://key:secret@bucket/a.zip")
+	if err := env.Check(); err != nil {
+		t.Error(err)
+	}
+	if got := string(env.WithoutLogins()["working_dir"]); got != `"s3://***@bucket/a.zip"` {
+		t.Errorf("the environment is shown with %s", got)
+	}
 }

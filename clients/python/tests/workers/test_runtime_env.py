@@ -437,8 +437,8 @@ def test_tasks_can_have_archives_by_uri(tmp_path: Path) -> None:
     assert mobula.get(f.remote()) == ("here", ["only_here.py"])
     with pytest.raises(RuntimeEnvSetupError, match="no such file or directory"):
         mobula.get(look.options(runtime_env={"working_dir": "file:///nonexistent.zip"}).remote())
-    with pytest.raises(RuntimeEnvSetupError, match="not s3://"):
-        mobula.get(look.options(runtime_env={"working_dir": "s3://bucket/a.zip"}).remote())
+    with pytest.raises(RuntimeEnvSetupError, match="not ftp://"):
+        mobula.get(look.options(runtime_env={"working_dir": "ftp://127.0.0.1/a.zip"}).remote())
 
 
 @pytest.mark.usefixtures("node")

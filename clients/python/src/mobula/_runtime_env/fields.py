@@ -254,9 +254,11 @@ def field(name: str, value: Any) -> Any:
 def normalized(given: Mapping[str, Any]) -> dict[str, Any]:
     """Checks the fields of an environment and returns those that say something."""
     if sum(given.get(name) is not None for name in ("pip", "uv", "conda")) > 1:
+        from mobula._storage.uris import redact
+
         raise ValueError(
             "The 'pip' field, 'uv' field, and 'conda' field of runtime_env cannot be specified at the same time.\n"
-            f"specified pip field: {given.get('pip')}\nspecified conda field: {given.get('conda')}\nspecified uv field: {given.get('uv')}"
+            + redact("\n".join(f"specified {name} field: {given.get(name)}" for name in ("pip", "conda", "uv")))
         )
     for name in ("container", "image_uri"):
         if given.get(name) and (others := sorted(set(given) - {name, "config", "env_vars"})):

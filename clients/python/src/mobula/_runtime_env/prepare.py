@@ -98,20 +98,19 @@ def _fetch(uri: str, *, keep_name: bool) -> str:
         if os.path.isfile(rest):
             return _unpacked(rest, strip=True)
         raise SetupError(f"{uri}: no such file or directory")
-    if scheme not in ("http", "https"):
-        raise SetupError(f"{uri}: Mobula fetches file://, http:// and https:// URIs, not {scheme}://")
     import tempfile
-    import urllib.request
 
+    from mobula._runtime_env.download import SCHEMES, download
+    from mobula._storage.uris import redact
+
+    if scheme not in SCHEMES:
+        raise SetupError(f"{redact(uri)}: Mobula fetches URIs with the schemes file, {', '.join(SCHEMES)}, not {scheme}://")
     with tempfile.TemporaryDirectory() as work:
-        name = os.path.basename(rest.partition("?")[0])
         try:
-            with urllib.request.urlopen(uri, timeout=60) as response, open(os.path.join(work, name), "wb") as f:
-                while chunk := response.read(1 << 20):
-                    f.write(chunk)
-        except (OSError, ValueError) as e:
-            raise SetupError(f"{uri} could not be fetched: {e}") from e
-        return _unpacked(os.path.join(work, name), strip=True)
+            archive = download(uri, work)
+        except (ImportError, OSError, ValueError) as e:
+            raise SetupError(f"{redact(uri)} could not be fetched: {redact(str(e))}") from None
+        return _unpacked(archive, strip=True)
 
 
 def _unpacked(archive: str, *, strip: bool) -> str:

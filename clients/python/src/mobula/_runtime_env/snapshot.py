@@ -16,7 +16,10 @@ import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    import tarfile
 
 BYTES_MAX = 512 << 20
 """What a snapshot may have, in bytes; MOBULA_RUNTIME_ENV_MAX_BYTES overrides it."""
@@ -299,13 +302,40 @@ def unpack(archive: str, target: str, *, strip: bool = False) -> None:
         try:
             with tarfile.open(archive) as t:
                 _check_size(archive, [Entry(m.name, "", m.size) for m in t.getmembers()])
-                t.extractall(target, filter="data")
+                if hasattr(tarfile, "data_filter"):
+                    t.extractall(target, filter="data")
+                else:
+                    _extract_without_filter(t, target)
         except tarfile.TarError as e:
             raise ValueError(f"{archive}: {e}") from e
     else:
         raise ValueError(f"{archive} is not an archive that can be unpacked: {', '.join(ARCHIVES)}")
     if strip:
         _strip(target)
+
+
+def _extract_without_filter(archive: tarfile.TarFile, target: str) -> None:
+    """Makes the checks of tarfile's filter "data", which Python has only from 3.11.4 on. Raises ValueError."""
+    root = os.path.realpath(target)
+
+    def is_inside(*parts: str) -> bool:
+        return os.path.commonpath([root, os.path.realpath(os.path.join(root, *parts))]) == root
+
+    links = []
+    for member in archive.getmembers():
+        member.name = member.name.lstrip("/")
+        if not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
+            raise ValueError(f"{archive.name!s}: {member.name!r} is a special file")
+        start = os.path.dirname(member.name) if member.issym() else ""
+        if ".." in member.name.split("/") or not is_inside(member.name) or os.path.isabs(member.linkname) or not is_inside(start, member.linkname):
+            raise ValueError(f"{archive.name!s}: {member.name!r} leads outside the destination")
+        archive.extract(member, root, set_attrs=False)
+        if member.isreg():
+            os.chmod(os.path.join(root, member.name), 0o755 if member.mode & 0o100 else 0o644)
+        elif member.issym():
+            links.append(member.name)
+    if outside := [name for name in links if not is_inside(name)]:  # A later link may have changed where an earlier one leads.
+        raise ValueError(f"{archive.name!s}: {outside[0]!r} leads outside the destination")
 
 
 def _strip(target: str) -> None:

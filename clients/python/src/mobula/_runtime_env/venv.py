@@ -112,7 +112,7 @@ def _digest(tool: str, spec: Mapping[str, Any]) -> str:
         "spec": dict(spec),
         "files": [local_content(line) for line in spec["packages"]],
         "python": [sys.version, sys.prefix, sys.base_prefix],
-        "form": 1,
+        "form": 2 if tool == "uv" else 1,  # In form 1, uv has replaced the inherited packages.
     }
     return name_for(made_of)
 
@@ -178,6 +178,8 @@ def _pip(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str
 
 
 def _uv(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str, str]) -> None:
+    from mobula._runtime_env import uv_metadata
+
     uv = find_uv(variables)
     if uv is None or spec.get("uv_version"):
         _need_pip(path, python, variables)
@@ -185,9 +187,10 @@ def _uv(path: str, python: str, spec: Mapping[str, Any], variables: Mapping[str,
         run(path, [python, "-P", "-m", "pip", "install", "--disable-pip-version-check", "--no-input", wanted], variables)
         uv = [python, "-P", "-m", "uv"]
     options = spec.get("uv_pip_install_options") or []
-    run(path, [*uv, "pip", "install", "--python", python, *options, "-r", _requirements(path, spec)], variables)
-    if spec.get("uv_check"):
-        run(path, [*uv, "pip", "check", "--python", python], variables)
+    with uv_metadata.shown(python, site_directory(python), variables):
+        run(path, [*uv, "pip", "install", "--python", python, *options, "-r", _requirements(path, spec)], variables)
+        if spec.get("uv_check"):
+            run(path, [*uv, "pip", "check", "--python", python], variables)
 
 
 def find_uv(variables: Mapping[str, str]) -> list[str] | None:
@@ -219,4 +222,6 @@ def run(path: str, command: Sequence[str], variables: Mapping[str, str]) -> None
             return
         output.seek(max(0, output.tell() - (16 << 10)))
         last = output.read().decode(errors="replace").splitlines()[-_LINES:]
-    raise InstallError("\n".join([f"{' '.join(command)} ended with status {status}:", *last]))
+    from mobula._storage.uris import redact
+
+    raise InstallError(redact("\n".join([f"{' '.join(command)} ended with status {status}:", *last])))
