@@ -109,6 +109,28 @@ def test_a_service_is_updated_and_upgraded_without_a_failed_request(kube: Namesp
     wait_for("both pods and the service answer again", lambda: all(greet(address) == f"Welcome from {second}" for address in addresses))
 
 
+def test_ten_upgrades_with_slow_replicas_on_workers_refuse_no_connection(kube: Namespace) -> None:
+    code, service = example("service.yaml")
+    code["data"]["greeter.py"] = code["data"]["greeter.py"].replace('self.greeting = "Hello"', 'self.greeting = "Hello"; __import__("time").sleep(6)')
+    spec = service["spec"]
+    spec["rayClusterDeletionDelaySeconds"] = 5
+    spec["rayClusterConfig"]["headGroupSpec"]["rayStartParams"] = {"num-cpus": "0"}
+    kube.apply(code, service)
+    kube.wait("rayservice/greeter", "condition=Ready")
+    host, clusters = f"greeter-serve-svc.{kube.name}.svc.cluster.local", [active_cluster(kube)]
+    wait_for("the service has its address", lambda: not greet(host).startswith("failed"))
+
+    with continuous_requests(host) as traffic:
+        for release in range(10):
+            spec["rayClusterConfig"]["headGroupSpec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "RELEASE", "value": str(release)}]
+            kube.apply(service)
+            wait_for("the next cluster is active", lambda: active_cluster(kube) not in clusters, interval=1)
+            clusters.append(active_cluster(kube))
+            traffic.wait_for(f"Hello from {clusters[-1]}")
+
+    assert set(traffic.answers) == {f"Hello from {cluster}" for cluster in clusters}
+
+
 # An application as in KubeRay's own manifests: its code is in an archive with one top folder, and it has several deployments.
 SHOP = """
 from ray import serve

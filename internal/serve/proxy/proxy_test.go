@@ -253,3 +253,29 @@ func TestAClientThatStillWritesGetsAllThatAHijackedConnectionSent(t *testing.T) 
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
 }
+
+func TestOnlyThisMachineReadsTheMetrics(t *testing.T) {
+	t.Parallel()
+	p, err := New(Config{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.SetRoutes(map[string]Route{}, nil)
+	for _, c := range []struct {
+		peer, header string
+		status       int
+	}{
+		{"127.0.0.1:5", "Accept", http.StatusOK},
+		{"[::1]:5", "Accept", http.StatusOK},
+		{"192.0.2.1:5", "Accept", http.StatusNotFound},
+		{"127.0.0.1:5", "X-Forwarded-For", http.StatusNotFound},
+		{"127.0.0.1:5", "Forwarded", http.StatusNotFound},
+	} {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/-/metrics", http.NoBody)
+		r.RemoteAddr = c.peer
+		r.Header.Set(c.header, "value")
+		if p.ServeHTTP(w, r); w.Code != c.status {
+			t.Errorf("%s with %s got the status %d, want %d", c.peer, c.header, w.Code, c.status)
+		}
+	}
+}

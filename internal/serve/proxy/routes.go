@@ -3,6 +3,7 @@ package proxy
 import (
 	"encoding/json"
 	"net/http"
+	"net/netip"
 
 	"github.com/mobula-dev/mobula/internal/serve/pool"
 )
@@ -106,11 +107,21 @@ func (p *Proxy) answerItself(w *Response, r *http.Request, t *table) bool {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(text) // nobody is left to tell
 	case "/-/metrics":
+		if !isFromThisMachine(r) {
+			return false
+		}
 		w.text(http.StatusOK, p.metrics(t))
 	default:
 		return false
 	}
 	return true
+}
+
+// isFromThisMachine reports whether a request comes over loopback, and not through a reverse proxy that says so.
+func isFromThisMachine(r *http.Request) bool {
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	forwarded := r.Header["Forwarded"] != nil || r.Header["X-Forwarded-For"] != nil || r.Header["X-Real-Ip"] != nil
+	return err == nil && peer.Addr().IsLoopback() && !forwarded
 }
 
 // pattern returns the path under which a route is registered, or "" for nil.

@@ -29,7 +29,7 @@ type Endpoint interface {
 type Routes map[string]Endpoint
 
 // HTTP serves routes until ctx is done, and closes l. An endpoint takes its input as JSON in a POST, and answers with JSON.
-// /-/healthz, /-/routes and /-/metrics are served too.
+// /-/healthz and /-/routes are served too, and /-/metrics is served to clients on loopback.
 func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) error {
 	p, err := proxy.New(c)
 	if err != nil {

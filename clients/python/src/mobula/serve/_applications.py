@@ -55,7 +55,7 @@ def check(
                 raise DeployError(f"two applications have the name {new.name!r}")
             if new.route_prefix is not None and earlier.route_prefix == new.route_prefix:
                 raise DeployError(f"application {new.name!r} cannot have the route {new.route_prefix}: application {earlier.name!r} has it")
-        for resource in {name for spec in new.deployments for name in spec.demand()}:
+        for resource in () if new.waits_for_nodes else {name for spec in new.deployments for name in spec.demand()}:
             needs = {spec.key: spec.demand()[resource] * bounds_of(spec, capacity).initial for spec in (*new.deployments, *others)}
             need = max(sum(needs.values()), *(spec.demand()[resource] for spec in new.deployments))
             if round(need, 4) > total[resource]:
@@ -65,6 +65,17 @@ def check(
                     f"{total[resource]:g}{at_most}. Ask for fewer replicas, or for less in ray_actor_options, where num_cpus is 1 by default."
                 )
         others += new.deployments
+
+
+def lacks_nodes(state: State, deployment: Deployment, nodes: Mapping[str, Node]) -> bool:
+    """Reports whether a deployment may wait for nodes, and would not fit even if the outdated replicas stopped."""
+    target = state.apps[deployment.spec.app].target
+    if target is None or not target.waits_for_nodes:
+        return False
+    wanted = [state.deployments[spec.key] for app in state.apps.values() if app.target for spec in app.target.deployments]
+    demand = deployment.spec.demand()
+    needs = {resource: sum(each.spec.demand()[resource] * each.target for each in wanted) for resource in demand}
+    return any(round(need, 4) > sum(node.total.get(resource, 0) for node in nodes.values()) for resource, need in needs.items())
 
 
 def submit(state: State, spec: AppSpec, wall_time: float) -> None:
@@ -148,7 +159,7 @@ def _wanted_node(spec: DeploymentSpec) -> str:
     return f"a node with {dict(spec.demand())} free" + (f" and fewer than {limit} of its replicas" if limit else "")
 
 
-def _failure(deployment: Deployment, now: float) -> str:
+def _overdue(deployment: Deployment, now: float) -> str:
     spec = deployment.spec
     if deployment.crowded_since is not None and now - deployment.crowded_since > _CROWDED_MAX_S:
         return f"a replica of {spec.name} has waited {_CROWDED_MAX_S} s for {_wanted_node(spec)}"
@@ -156,6 +167,13 @@ def _failure(deployment: Deployment, now: float) -> str:
     if deployment.growing_since is not None and now - deployment.growing_since > limit:
         why = deployment.launch_failure or "`mobula status` says why"
         return f"the autoscaler has not added {_wanted_node(spec)} for {spec.name} within {limit} s: {why}"
+    return ""
+
+
+def _failure(deployment: Deployment, now: float, waits_for_nodes: bool) -> str:
+    spec = deployment.spec
+    if not waits_for_nodes and (overdue := _overdue(deployment, now)):
+        return overdue
     return deployment.failure and f"{spec.name} {'did not start' if deployment.failures else 'was not reconfigured'}: {deployment.failure}"
 
 
@@ -168,7 +186,8 @@ def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> No
         return
     keys = [spec.key for spec in app.target.deployments] if app.target else []
     wanted = [state.deployments[key] for key in keys]
-    failure = next(filter(None, (_failure(deployment, now) for deployment in wanted)), "")
+    waits_for_nodes = app.target is not None and app.target.waits_for_nodes
+    failure = next(filter(None, (_failure(deployment, now, waits_for_nodes) for deployment in wanted)), "")
     if failure and not app.message:
         app.message = failure
         _set_target(state, app, app.proven)
@@ -188,9 +207,14 @@ def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> No
 
 
 def routes(state: State) -> dict[str, object]:
-    """Returns the routes of the proxies, by path. A route that moves between applications goes to its new owner once that is ready."""
+    """Returns the routes of the proxies, by path. A route that moves between applications goes to its new owner once that is ready.
+
+    A new application has its route from the start, and its requests wait for a replica. So a proxy is healthy before the application runs,
+    which KubeRay relies on when it moves a service to a new cluster.
+    """
     routed = {app.name: app.routed for app in sorted(state.apps.values(), key=lambda app: app.routed == app.target) if app.routed}
-    found: dict[str | None, object] = {a.route_prefix: {"Name": a.name, "Traffic": {a.deployments[-1].key: 1}} for a in routed.values()}
+    owners = [*(app.target for app in state.apps.values() if app.target and not app.routed), *routed.values()]
+    found: dict[str | None, object] = {a.route_prefix: {"Name": a.name, "Traffic": {a.deployments[-1].key: 1}} for a in owners}
     for name, e in state.endpoints.items():
         traffic = {routed[app].deployments[-1].key: share for app, share in e.traffic.items() if app in routed}
         found[e.route] = {"Name": name, "Exact": True, "Methods": e.methods, "Traffic": traffic}
@@ -201,7 +225,9 @@ def overview(state: State, app: App, nodes: Mapping[str, Node]) -> ApplicationSt
     """Returns the status of an application."""
     deployments = {d.spec.name: _deployment_overview(state, app, d, nodes) for d in state.deployments.values() if d.spec.app == app.name}
     ailing = app.status == ApplicationStatus.RUNNING and any(d.status == DeploymentStatus.UNHEALTHY for d in deployments.values())
-    return ApplicationStatusOverview(ApplicationStatus.UNHEALTHY if ailing else app.status, app.message, app.deployed_at, deployments)
+    waiting = (f"{d.spec.name}: {deployments[d.spec.name].message}" for d in state.deployments.values() if d.spec.app == app.name and d.lacks_nodes)
+    message = app.message or next(waiting, "")
+    return ApplicationStatusOverview(ApplicationStatus.UNHEALTHY if ailing else app.status, message, app.deployed_at, deployments)
 
 
 def _deployment_overview(state: State, app: App, deployment: Deployment, nodes: Mapping[str, Node]) -> DeploymentStatusOverview:
@@ -218,6 +244,8 @@ def _deployment_overview(state: State, app: App, deployment: Deployment, nodes: 
     else:
         status = DeploymentStatus.UNHEALTHY if running < deployment.target else DeploymentStatus.UPDATING
     message = deployment.failure if deployment.crowded_since is None else f"a replica waits for {_wanted_node(deployment.spec)}"
+    if deployment.lacks_nodes:
+        message = f"a replica waits until the cluster has {_wanted_node(deployment.spec)}"
     if deployment.growing_since is not None:
         message = f"a replica waits for the autoscaler to add {_wanted_node(deployment.spec)}"
     return DeploymentStatusOverview(status, dict(Counter(r.phase.value for r in replicas)), message)

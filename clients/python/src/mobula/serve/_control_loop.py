@@ -197,7 +197,11 @@ class ControlLoop:
             need = self.needs[deployment.spec.key] = need_of(deployment.spec, decision.lacking, self.nodes, self.capacity)
             if candidates := need.candidates(self.capacity):
                 decision = reconcile(deployment, replicas, self.nodes, now, may_grow=True)
-        deployment.crowded_since = (deployment.crowded_since or now) if decision.crowded and not candidates else None
+        deployment.lacks_nodes = decision.crowded and not candidates and _applications.lacks_nodes(self.state, deployment, self.nodes)
+        if deployment.lacks_nodes:
+            decision = reconcile(deployment, replicas, self.nodes, now, may_grow=True)
+        is_crowded = decision.crowded and not candidates and not deployment.lacks_nodes
+        deployment.crowded_since = (deployment.crowded_since or now) if is_crowded else None
         deployment.growing_since = (deployment.growing_since or now) if candidates and not decision.start else None
         deployment.launch_failure = launch_failure(candidates)
         return decision

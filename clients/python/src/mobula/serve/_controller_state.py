@@ -22,8 +22,11 @@ from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions
 from mobula.serve.exceptions import RayServeException
 from mobula.serve.schema import ApplicationStatus
 
-FORMAT = 2
-"""The newest format. It adds `_SELECTORS`. A state that has none is written in format 1, so that older versions can still read it."""
+FORMAT = 3
+"""The newest format. Format 2 adds `_SELECTORS`, and format 3 adds ``waits_for_nodes``.
+
+A state is written in the lowest format that can hold it, so that older versions can still read it.
+"""
 
 _SELECTORS = "placement_group_bundle_label_selector"
 
@@ -71,6 +74,7 @@ class Deployment:
     retry_at: float = _volatile(0.0)
     crowded_since: float | None = _volatile(None)  # since when a replica has been waiting for resources
     growing_since: float | None = _volatile(None)  # set instead of crowded_since if the autoscaler can add a node for the replica
+    lacks_nodes: bool = _volatile(False)  # set instead of crowded_since if the cluster is too small, and the replica waits for nodes to join
     launch_failure: str = _volatile("")  # why the autoscaler cannot add that node at present
 
 
@@ -140,7 +144,7 @@ def _fields(value: Any) -> Any:
     if isinstance(value, StoredValue):
         return {"id": value.id, "pieces": value.pieces, "digest": value.digest}
     kind: type = type(value)
-    return {name: getattr(value, name) for name in _stored_fields(kind) if name != _SELECTORS or getattr(value, name)}
+    return {name: getattr(value, name) for name in _stored_fields(kind) if name not in (_SELECTORS, "waits_for_nodes") or getattr(value, name)}
 
 
 @functools.cache
@@ -161,7 +165,8 @@ def snapshot(state: State) -> list[object]:
 def encode(state: State) -> bytes:
     """Returns the stored form of a state."""
     selects = any(spec.config.placement_group_bundle_label_selector for spec in state.deployment_specs())
-    return zlib.compress(json.dumps({"format": FORMAT if selects else 1, "state": state}, default=_fields).encode(), 1)
+    waits = any(spec.waits_for_nodes for app in state.apps.values() for spec in app.specs())
+    return zlib.compress(json.dumps({"format": 3 if waits else 2 if selects else 1, "state": state}, default=_fields).encode(), 1)
 
 
 def decode(data: bytes) -> State:

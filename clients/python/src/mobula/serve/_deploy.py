@@ -26,7 +26,8 @@ def deploy_config(
     """Deploys the content of a file, and returns when its applications run. If an import fails or an option is refused, nothing changes.
 
     If ``declarative`` is set, the applications of earlier files that this one lacks are deleted. ``path`` is where the file is. Running
-    replicas are replaced if they were deployed with another ``revision``. Without ``wait``, it returns when the controller has the applications.
+    replicas are replaced if they were deployed with another ``revision``. Without ``wait``, it returns when the controller has the applications,
+    which then wait for resources without a time limit.
     """
     manifest, submitted = parse_manifest(config), as_json(config)
     _actors.find_controller()  # It refuses an earlier version of Serve before the imports take their time.
@@ -47,7 +48,9 @@ def deploy_config(
             for value in (value for deployment in deployments for value in deployment.stored_values()):
                 undo.callback(value.delete)
             source = original if declarative else None
-            specs.append(AppSpec(entry.name, entry.route_prefix, deployments, name, secrets.token_hex(8), fingerprint, source))
+            specs.append(
+                AppSpec(entry.name, entry.route_prefix, deployments, name, secrets.token_hex(8), fingerprint, source, waits_for_nodes=not wait)
+            )
         if failures:
             raise DeployError("\n".join(failures))
         _start(manifest)

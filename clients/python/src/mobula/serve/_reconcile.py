@@ -40,7 +40,7 @@ def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mappin
     """Returns the next steps towards one running replica of the target version for each rank. ``replicas`` are those of all deployments.
 
     A running replica that is outdated or is on a draining node stops only when its replacement is ready. If the replacement lacks resources, one
-    outdated replica at a time stops first, unless ``may_grow`` says that the autoscaler can add a node for it.
+    outdated replica at a time stops first, unless ``may_grow`` says that it waits for a new node.
     """
     spec, decision = deployment.spec, Decision()
     own = [r for r in replicas if r.key == spec.key]

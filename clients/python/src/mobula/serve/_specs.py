@@ -74,6 +74,7 @@ class AppSpec:
     id: str  # identifies this submission, so that the controller recognizes a repeated call
     fingerprint: str = ""  # of its entry and its source files, if it was imported by a command; an equal one changes nothing
     entry: dict[str, Any] | None = None  # its entry in the configuration file, as submitted; None if it does not come from a file
+    waits_for_nodes: bool = False  # It comes from the REST API. KubeRay sends a file only once, and before the workers have joined.
 
 
 class Accepted(NamedTuple):

@@ -229,6 +229,23 @@ def test_a_state_with_bundle_selectors_has_the_second_format():
     assert json.loads(zlib.decompress(encode(state))) == json.loads(sample)
 
 
+def test_a_state_with_a_file_from_the_rest_api_has_the_third_format():
+    sample = SAMPLE.with_name("stored_state_3.json").read_bytes()
+    state = decode(zlib.compress(sample))
+    assert state.apps["shop"].target.waits_for_nodes
+    assert json.loads(zlib.decompress(encode(state))) == json.loads(sample)
+
+
+@pytest.mark.parametrize("waits", [False, True])
+def test_a_new_application_has_its_route_at_once_and_only_one_from_the_rest_api_waits_without_a_limit(waits):
+    state, nodes = State(Settings(HTTPOptions(), None, "", "a")), {"a": node("a", free=0)}
+    _applications.submit(state, AppSpec("app", "/", [spec()], "launcher", "1", waits_for_nodes=waits), 0)
+    assert _applications.routes(state) == {"/": {"Name": "app", "Traffic": {"app/D": 1}}}
+    state.deployments["app/D"].crowded_since = 1
+    _applications.advance(state, state.apps["app"], nodes, 100_000)
+    assert bool(state.apps["app"].message) != waits
+
+
 def test_the_first_format_of_stored_values_is_read():
     header = "02" + "00000000" + "00000001" + "0000000000000019"
     assert _store.decode_value(bytes.fromhex(header + "8005950e000000000000007d948c057072696365944b02732e")) == {"price": 2}

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
@@ -24,8 +25,8 @@ VARIABLES = {"MOBULA_PYTHON": sys.executable, "RAY_AUTH_TOKEN": "the secret of t
 
 
 class Head:
-    def __init__(self, node):
-        self.node, self.cwd = node, node.directory.parent
+    def __init__(self, group, node):
+        self.group, self.node, self.cwd = group, node, node.directory.parent
 
     def run(self, *words):
         env = environment(MOBULA_ADDRESS=str(self.node.directory), **VARIABLES)
@@ -47,8 +48,8 @@ class Head:
 @pytest.fixture
 def head(binary):
     with nodes(binary) as group:
-        node = group.start("head", "up", "--cpus", "2", "--gpus", "0", env=VARIABLES)
-        yield Head(node)
+        node = group.start("head", "up", "--listen", "127.0.0.1", "--cpus", "2", "--gpus", "0", env=VARIABLES)
+        yield Head(group, node)
         node.down("--force")
 
 
@@ -60,6 +61,26 @@ def test_by_default_every_node_has_a_proxy_that_other_machines_reach():
     assert options() == ("0.0.0.0", 8000, "EveryNode")
     assert options(proxy_location="HeadOnly", http_options={"host": "::1"}) == ("::1", 8000, "HeadOnly")
     assert options(proxy_location="Disabled")[0] is None
+
+
+def test_a_file_waits_for_a_worker_while_the_proxy_is_healthy_and_an_earlier_version_serves(head):
+    def deploy(word, **resources):
+        options = {"name": "Word", "ray_actor_options": {"num_cpus": 0, "resources": resources}}
+        head.deploy({"name": "word", "import_path": "word:build", "args": {"word": word}, "deployments": [options]})
+        eventually(lambda: f"'{next(iter(resources))}'" in head.request("GET").json()["applications"]["word"]["message"], pause=0.2)
+        assert head.statuses() == {"word": "DEPLOYING"}
+
+    (head.cwd / "word.py").write_text(WORD)
+    deploy("one", card=1)
+    (url,) = eventually(lambda: [proxy["url"] for proxy in head.request("GET").json()["proxies"].values() if proxy["status"] == "HEALTHY"])
+    eventually(lambda: requests.get(url + "/-/healthz", timeout=60).text == "success")
+    with ThreadPoolExecutor(1) as threads:
+        early = threads.submit(requests.get, url, timeout=60)
+        head.group.start("worker", *head.node.join_arguments(), "--cpus", "1", "--gpus", "0", "--resource", "card=1", env=VARIABLES)
+        assert early.result().json()["word"] == "one"
+    eventually(lambda: head.statuses() == {"word": "RUNNING"})
+    deploy("two", absent=1)
+    assert requests.get(url, timeout=60).json()["word"] == "one"
 
 
 def test_a_file_is_deployed_after_the_answer(head):
