@@ -28,6 +28,8 @@ type Facts struct {
 	MemoryLimit uint64
 	// FullestMemory is the memory of the machine or control group that is closest to its limit. It is zero if it is not known.
 	FullestMemory machine.Memory
+	// KillsWholeGroup is whether the kernel kills all processes of the control group when it kills one for lack of memory.
+	KillsWholeGroup bool
 	// Dir is the node's directory, and TempDir the temporary directory.
 	Dir, TempDir Directory
 	// Spill is where a node would spill. Its path is empty if no candidate is on a disk.

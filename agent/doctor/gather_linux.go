@@ -39,6 +39,7 @@ func gatherSystem(ctx context.Context, cfg Config, f *Facts) {
 	f.Limits, f.CPUs = readLimits(m), m.CPUs()
 	f.MemoryLimit, _ = m.MemoryLimit()     // Without the real size, a node assumes this one too.
 	f.FullestMemory, _ = m.FullestMemory() // It is zero after an error.
+	f.KillsWholeGroup = m.KillsWholeGroup()
 
 	f.Dir = inspect(cfg.Dir)
 	f.Dir.Err = cmp.Or(agent.CheckDir(cfg.Dir), f.Dir.Err)

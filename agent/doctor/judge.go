@@ -107,6 +107,9 @@ func judgeResources(f *Facts) Finding {
 	case float64(m.Used) >= memoryThreshold*float64(m.Total):
 		return Finding{check, Warning, fmt.Sprintf("%s of %s are in use, and a node kills workers above 95 %%.", formatBytes(m.Used), formatBytes(m.Total)),
 			"Stop other programs, or raise the memory limit of the container or job."}
+	case f.KillsWholeGroup:
+		return Finding{check, Warning, "memory.oom.group is set. If a task takes memory faster than the node can react, the kernel kills the whole node.",
+			"On Kubernetes, set singleProcessOOMKill in the kubelet's configuration. With systemd, set OOMPolicy=continue."}
 	}
 	return Finding{check, OK, fmt.Sprintf("CPUs: %v. Memory: %s, of which the object store may use %s.", f.CPUs, formatBytes(f.MemoryLimit), formatBytes(storeBytes(f.MemoryLimit))), ""}
 }

@@ -48,6 +48,7 @@ func TestEachFaultGivesOneFindingWithAFix(t *testing.T) {
 		{func(f *Facts) { f.Limits.AddressSpace = 16 << 30 }, "limits", Warning, "16.0 GiB"},
 		{func(f *Facts) { f.FullestMemory.Used = 96 }, "resources", Warning, "kills workers"},
 		{func(f *Facts) { f.FullestMemory = machine.Memory{} }, "resources", Warning, "/proc/meminfo"},
+		{func(f *Facts) { f.KillsWholeGroup = true }, "resources", Warning, "singleProcessOOMKill"},
 		{func(f *Facts) { f.Dir.Err = cause }, "directory", Error, "the cause"},
 		{func(f *Facts) { f.Dir.Free = controlReserve - 1 }, "directory", Error, "refuses writes"},
 		{func(f *Facts) { f.Dir.Storage = Network }, "directory", Warning, "local disk"},

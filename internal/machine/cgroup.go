@@ -53,6 +53,14 @@ func (m *Machine) ThreadLimit() (limit uint64, found bool) {
 	return limit, found
 }
 
+// KillsWholeGroup reports whether the kernel, if it kills this process or a child for lack of memory, kills all processes of the control group.
+func (m *Machine) KillsWholeGroup() bool {
+	return slices.ContainsFunc(m.groups, func(group string) bool {
+		n, _ := readNumber(m.root, path.Join(group, "memory.oom.group"))
+		return n == 1
+	})
+}
+
 // readNumber reads a file that holds one number; "max" is none.
 func readNumber(root fs.FS, name string) (uint64, bool) {
 	text, err := fs.ReadFile(root, name)

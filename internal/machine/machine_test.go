@@ -86,3 +86,13 @@ func TestTrafficLeavesOutLoopback(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestAGroupThatIsKilledAsAWholeIsFound(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]bool{"1\n": true, "0\n": false, "": false} {
+		m := with(map[string]string{"proc/self/cgroup": "0::/pod/node\n", "sys/fs/cgroup/pod/memory.oom.group": text})
+		if got := m.KillsWholeGroup(); got != want {
+			t.Errorf("memory.oom.group is %q, and the answer is %v", text, got)
+		}
+	}
+}
