@@ -29,7 +29,7 @@ jobs:
           python-version: "3.13" # The runner of the stages uses os.waitid, which earlier versions lack on macOS.
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 24
       - name: Install the GNU tools that .ci/run needs
         run: |
           brew install bash coreutils flock gnu-tar make

@@ -42,6 +42,10 @@ conda-program = tools/cached.sh $(1) '' \
 .bin/minio.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,minio,minio-server); fi
 
+.bin/azurite.built:
+	@tools/cached.sh azurite '' 'npm install --prefix "$$PREFIX/.env" --ignore-scripts --no-audit --no-fund --loglevel=error azurite@3.35.0; \
+	  ln -s .env/node_modules/.bin/azurite-blob "$$PREFIX"'
+
 # Delve refuses programs of a later Go version than its own.
 .bin/dlv.built:
 	@$(call conda-program,dlv,delve=1.26)
@@ -94,6 +98,18 @@ endef
 .venv-libraries/dependencies: clients/python/requirements-dev.txt $(sort $(wildcard clients/python/*-libraries.txt)) | .bin/uv.built
 	$(call python-environment,-r clients/python/requirements-libraries.txt)
 
+.venv-storage/dependencies: clients/python/requirements-dev.txt clients/python/requirements-storage.txt | .bin/uv.built
+	$(call python-environment,-r clients/python/requirements-storage.txt)
+
+.venv-debian/dependencies: private PYTHON := /usr/bin/python3
+.venv-debian/dependencies: clients/python/requirements-dev.txt clients/python/requirements-lint.txt | .bin/uv.built
+	$(call python-environment,-r clients/python/requirements-dev.txt -r clients/python/requirements-lint.txt)
+
+# torch 2.2 needs NumPy 1.
+.PRECIOUS: .venv-torch-%/dependencies
+.venv-torch-%/dependencies: clients/python/requirements-dev.txt | .bin/uv.built
+	$(call python-environment,torch==$* numpy==1.26.4 $$(grep -E '^(cloudpickle|editables|hatchling|protobuf|psutil|pytest.*)==' $<))
+
 .venv-docs/dependencies: tools/docs/requirements.txt | .bin/uv.built
 	$(call python-environment,--no-deps -r $<)
 
@@ -118,6 +134,9 @@ PYTHON_PROJECT := clients/python/pyproject.toml clients/python/hatch_build.py
 
 # Both installations write the same extension, so this installation waits for the first.
 .venv-libraries/built: .venv-libraries/dependencies $(PYTHON_PROJECT) | python
+	$(python-package)
+
+.venv-%/built: .venv-%/dependencies $(PYTHON_PROJECT) | python
 	$(python-package)
 
 .PHONY: python

@@ -140,7 +140,12 @@ macos-check: python ## Vet the Go code, and check the types of the Python client
 .PHONY: kubernetes-test
 kubernetes-test: override IMAGE := mobula:dev
 kubernetes-test: image ## Run the image on a real Kubernetes with KubeRay, in namespaces of its own. It needs root and micromamba.
-	@cd tests/kubernetes && ../../.venv/bin/python -m harness run ../../.venv/bin/python $(PYTEST)
+	@cd tests/kubernetes && ../../.venv/bin/python -m harness run ../../.venv/bin/python $(PYTEST) -k 'not ten_upgrades'
+
+.PHONY: kubernetes-upgrades-test
+kubernetes-upgrades-test: override IMAGE := mobula:dev
+kubernetes-upgrades-test: image ## Upgrade a RayService ten times under load, on that Kubernetes.
+	@cd tests/kubernetes && ../../.venv/bin/python -m harness run ../../.venv/bin/python $(PYTEST) -k ten_upgrades
 
 .PHONY: slurm-test
 slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with two nodes, in namespaces of its own. It needs root and Debian.
@@ -169,9 +174,13 @@ LEFT_OUT_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --not-remot
 LEFT_OUT_3.13 = $(LEFT_OUT_3.12)
 conda-pytest = $(FAST_LINK) tools/conda-test.sh suite $*
 
-conda-suite-%: python typescript cutproxy ## Run the Python tests on conda-forge's Python %: 3.11 without the C extension, 3.12 with remote drivers, 3.13 with their connections cut, or 3.14.
+conda-suite-%: python typescript cutproxy ## Run the Python tests on conda-forge's Python %: 3.11 without the C extension, 3.12 with remote drivers, 3.13 with their connections cut, 3.14 or 3.15.
 	@$(if $(VARIATION_$*),$(conda-pytest) $(VARIATION_$*) $(SHORT_CORE))
 	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST) -m 'not slow') $(PARALLEL) $(CORE_ONLY)
+
+.PHONY: debian-python-test
+debian-python-test: python typescript .venv-debian/built ## Run the Python tests on Debian's Python, which the image has. It needs Debian.
+	@$(call pytest-in,.venv-debian,$(NODE_OFFLINE)) $(PARALLEL) $(SHORT_CORE)
 
 .PHONY: pure-python-test
 pure-python-test: python typescript ## Run the Python tests without the C extension.
@@ -221,6 +230,16 @@ hypothesis-test: python ## Run the property tests of the Python client with new 
 libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the long tests of a library. % is data, train, tune, serve, elastic, rl, bridge, frameworks or ray_api.
 	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/$* -k 'not test_library_works'
 
+.PHONY: storage-test
+storage-test: python .venv-storage/built .bin/minio.built .bin/azurite.built ## Run the contract of the storage layer on S3, s3fs and Azure, with faults. It needs micromamba.
+	@$(call pytest-in,.venv-storage) -m slow tests/libraries/storage
+
+TORCH_TESTS := libraries/test_torch_versions.py libraries/test_torch_tensors.py libraries/train/test_train_torch.py
+
+torch-test-%: python ## Run Train, the collectives and the tests of tensors on the version % of torch.
+	@$(MAKE) .venv-torch-$*/built
+	@$(call pytest-in,.venv-torch-$*) -m 'not slow' $(addprefix tests/,$(TORCH_TESTS))
+
 bridge-test-%: python .venv-libraries/built ## Run Ray's own libraries, in the releases that start with %, such as 2.5 or 2.61.
 	@$(call pytest-in,.venv-libraries) -m slow tests/libraries/bridge -k 'test_library_works and $*'
 
@@ -255,6 +274,11 @@ ray-conformance-%: $(RAY_NEEDS) ## Run a quarter of the conformance suite on rea
 .PHONY: typescript-extended
 typescript-extended: ## Run typescript-test and npm-test with their long tests.
 	@$(LONG) $(MAKE) --keep-going typescript-test npm-test
+
+node-test-%: python typescript go-actors ## Run the quick tests of the TypeScript client on conda-forge's Node.js %. It needs micromamba.
+	@tools/cached.sh node-$* '' 'micromamba create --quiet --yes --prefix "$$PREFIX/node-$*" --channel conda-forge nodejs=$*'
+	@export PATH="$(CURDIR)/.bin/node-$*/bin:$$PATH"; echo "==> node --test: $$(node --version)"; \
+	$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test
 
 .PHONY: typescript-long
 typescript-long: python typescript ## Install the npm package from a git URL, beside other versions of its dependencies, and in Next.js.

@@ -10,7 +10,7 @@ runs:
         apt-get install -qq --yes bzip2 python-is-python3 python3-dev python3-pip python3-venv
     - uses: actions/setup-node@v6
       with:
-        node-version: 20
-    - uses: mamba-org/setup-micromamba@v2
+        node-version: 24
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none

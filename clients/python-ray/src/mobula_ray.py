@@ -1,6 +1,7 @@
 """Switches an environment to Mobula: ``import ray`` and the commands ``ray`` and ``serve`` use Mobula, unless MOBULA_RAY is 0.
 
-Every start of the interpreter imports this module through mobula_ray.pth, so it imports nothing that is not loaded already.
+Every start of the interpreter imports this module through mobula_ray.pth, or from Python 3.15 on through mobula_ray.start.
+So it imports nothing that is not loaded already.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""cloudpickle, made to work with the lazy annotations of Python 3.14. Use this module to pickle anything that a user defined.
+"""cloudpickle, made to work with lazy annotations and lazy imports. Use this module to pickle anything that a user defined.
 
 cloudpickle evaluates the annotations of a function that it pickles by value, which raises NameError for a type that is imported only under
 ``TYPE_CHECKING`` or defined further down. It also drops the annotations of a class. Here both keep their annotations, and a name that is not
@@ -9,11 +9,16 @@ from __future__ import annotations
 
 import functools
 import io
+import operator
 import sys
+import types
 from types import FunctionType
 from typing import IO, Any
 
 import cloudpickle
+
+LAZY_IMPORT: Any = getattr(types, "LazyImportType", None)
+"""From Python 3.15 on, the type of a name that ``lazy import`` has bound. It is pickled as what it imports."""
 
 if sys.version_info >= (3, 14):
     from annotationlib import Format, ForwardRef, get_annotations
@@ -24,6 +29,8 @@ if sys.version_info >= (3, 14):
         def reducer_override(self, obj: Any) -> Any:
             if type(obj) is ForwardRef:  # it refers to the globals of its module, which must not be pickled with it
                 return functools.partial(ForwardRef, module=obj.__forward_module__, is_class=obj.__forward_is_class__), (obj.__forward_arg__,)
+            if type(obj) is LAZY_IMPORT:  # A function's globals have this proxy until the name is first used.
+                return operator.getitem, ((obj.resolve(),), 0)
             reduced = super().reducer_override(obj)
             if issubclass(type(obj), type) and reduced is not NotImplemented and len(reduced) > 2:  # a class that is pickled by value
                 attributes = reduced[2][0]

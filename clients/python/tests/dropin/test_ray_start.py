@@ -82,7 +82,7 @@ def machine(wheel: Path, binary: str) -> Iterator[Machine]:
 
 def test_wheel_has_no_file_of_rays_package_and_no_dependency(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as files:
-        assert {name for name in files.namelist() if ".dist-info/" not in name} == {"ray.py", "mobula_ray.py", "mobula_ray.pth"}
+        assert {name for name in files.namelist() if ".dist-info/" not in name} == {"ray.py", "mobula_ray.py", "mobula_ray.pth", "mobula_ray.start"}
         assert "Requires-Dist" not in files.read(f"mobula_ray-{mobula.__version__}.dist-info/METADATA").decode()
 
 
@@ -247,6 +247,7 @@ def test_script_of_ray_is_restored_and_follows_the_switch(machine: Machine) -> N
     for libraries in ("ray", "mobula"):
         assert machine.must("python", "-c", version, MOBULA_RAY_LIBRARIES=libraries) == "ray, version 2.57.1\n"
     (machine.site / "mobula_ray.pth").unlink()
+    (machine.site / "mobula_ray.start").unlink()
     assert machine.must("python", "-c", version) == "the command of Ray\n"
 
 

@@ -79,7 +79,7 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
                 if self.storages is None:
                     self.storages = {}
                 return reduce(obj, self.storages)
-            return super().reducer_override(obj) if t.__module__ == "annotationlib" else NotImplemented
+            return super().reducer_override(obj) if t is _cloudpickle.LAZY_IMPORT or t.__module__ == "annotationlib" else NotImplemented
 
         def reduce_code(self, obj: Any) -> Any:
             """Reduce a function or a class by reference if a worker can import it, and otherwise by value."""

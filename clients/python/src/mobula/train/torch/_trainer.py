@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self
 
 from mobula._options import ray_keywords
+from mobula._torch_store import listening_on
 from mobula.air import Checkpoint, RunConfig, ScalingConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.train._backend import Backend, BackendConfig
@@ -84,7 +85,8 @@ def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     if interface := interface_of(os.environ["NODE_ADDR"]):
         os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)  # gloo would go by the host's name, which often means loopback
     timeout = datetime.timedelta(seconds=config.timeout_s)
-    store = distributed.TCPStore(os.environ["MASTER_ADDR"], port, size, rank == 0, timeout, master_listen_fd=descriptor if rank == 0 else None)
+    listening = listening_on(descriptor) if rank == 0 else {}
+    store = distributed.TCPStore(os.environ["MASTER_ADDR"], port, size, rank == 0, timeout, **listening)
     backend = config.backend or ("nccl" if device.type == "cuda" else "gloo")
     distributed.init_process_group(backend, store=store, rank=rank, world_size=size, timeout=timeout)
 

@@ -11,6 +11,7 @@ import socket
 from typing import Any
 
 from mobula._session.address import advertised_host
+from mobula._torch_store import listening_on
 from mobula.util.collective._group import Group
 from mobula.util.collective.types import ReduceOp
 
@@ -130,7 +131,7 @@ class Communicators:
         host = advertised_host() or "127.0.0.1"
         listener = _listen(host)
         port = listener.getsockname()[1]
-        return self._torch.TCPStore(host, port, is_master=True, timeout=self._timeout, wait_for_workers=False, master_listen_fd=listener.detach())
+        return self._torch.TCPStore(host, port, is_master=True, timeout=self._timeout, wait_for_workers=False, **listening_on(listener.detach()))
 
     def _dial(self, address: tuple[str, int]) -> Any:
         return self._torch.TCPStore(*address, is_master=False, timeout=self._timeout)
