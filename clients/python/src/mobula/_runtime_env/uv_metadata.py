@@ -30,7 +30,7 @@ def shown(python: str, site: str, variables: Mapping[str, str]) -> Iterator[None
     for package in importlib.metadata.distributions(path=path):
         if _metadata(package) and (name := _name(package)) not in seen:
             seen.add(name)
-            if re.fullmatch(r"\w+", name) and _VERSION.fullmatch(version := package.metadata.get("Version", "")):
+            if re.fullmatch(r"\w+", name) and _VERSION.fullmatch(version := _field(package, "Version")):
                 _copy(package, Path(site, f"{name}-{version}.dist-info"))
     try:
         yield
@@ -43,8 +43,12 @@ def _metadata(package: importlib.metadata.Distribution) -> str | None:
     return package.read_text("METADATA") or package.read_text("PKG-INFO")
 
 
+def _field(package: importlib.metadata.Distribution, name: str) -> str:
+    return str((package.metadata.get_all(name) or [""])[0])
+
+
 def _name(package: importlib.metadata.Distribution) -> str:
-    return re.sub(r"[-_.]+", "_", package.metadata.get("Name", "")).lower()
+    return re.sub(r"[-_.]+", "_", _field(package, "Name")).lower()
 
 
 def _copy(package: importlib.metadata.Distribution, folder: Path) -> None:

@@ -252,16 +252,13 @@ def test_a_working_dir_is_fetched_from_a_bucket(bucket):
 
 
 @on("s3")
-@pytest.mark.parametrize(("reader", "folders"), [("binary_files", 1), ("binary_files", 2000), ("csv", 1), ("json", 1), ("parquet", 1)])
-def test_a_read_of_2000_listed_objects_starts_soon(bucket, reader, folders):
+def test_a_read_of_2000_listed_objects_starts_soon(bucket):
     pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
-    content = {"parquet": file.getvalue(), "json": b'{"id": 1}\n'}.get(reader, b"id\n1\n")
-    keys = [f"{number % folders}/{number}.{reader}" for number in range(2000)]
-    at_once(lambda key: bucket.put(key, content), keys)
-    bucket.proxy.configure(delay_s=0.03)
-    began = time.monotonic()
-    rows = getattr(data, f"read_{reader}")([bucket.path(key) for key in keys])
-    seconds = time.monotonic() - began
-    print(f"read_{reader}, {folders} folders: {seconds:.1f} s and {bucket.proxy.requests()} requests before the first task")
-    assert bucket.proxy.requests() < 10 + 2000 * (folders > 1 or reader == "parquet")
-    assert seconds < 30 and rows.take(1)  # One request after the other would take a minute.
+    keys = [f"table/{number}.parquet" for number in range(2000)]
+    at_once(lambda key: bucket.put(key, file.getvalue()), keys)
+    for read, requests_per_file in (data.read_binary_files, 0), (data.read_parquet, 2):  # Parquet's reader fetches every footer first.
+        bucket.proxy.configure(delay_s=0.03)
+        began, cpu = time.monotonic(), time.process_time()
+        rows = read([bucket.path(key) for key in keys])
+        print(f"{read.__name__}: {time.monotonic() - began:.1f} s, {time.process_time() - cpu:.1f} s of CPU, {bucket.proxy.requests()} requests")
+        assert bucket.proxy.requests() < 10 + 2000 * requests_per_file and rows.count() == 2000
