@@ -101,7 +101,7 @@ var pureDirs = []string{
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.
-var pureLocal = []string{"gen", "internal/id", "internal/labels", "internal/spelling"}
+var pureLocal = []string{"gen", "internal/id", "internal/labels", "internal/redact", "internal/spelling"}
 
 // pureForeign lists all else that they may import; a name that ends in a slash stands for all packages below it. The list says
 // what is allowed, so that a new source of time, luck or I/O is refused without anybody having thought of it. Time stays out even
@@ -135,7 +135,7 @@ func pure(m *module) []string {
 	}
 	// These are held to the same list, since pure packages rest on them.
 	for _, f := range m.files {
-		if f.test || !withinAny(f.dir, "internal/id", "internal/labels", "internal/spelling") {
+		if f.test || !withinAny(f.dir, "internal/id", "internal/labels", "internal/redact", "internal/spelling") {
 			continue
 		}
 		for _, imported := range slices.Concat(f.foreign, f.local) {

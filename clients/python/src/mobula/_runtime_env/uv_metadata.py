@@ -16,7 +16,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-_MARK = "MOBULA_INHERITED"
+_MARK = "inherited-by-mobula"
 _VERSION = re.compile(r"(\d+!)?\d+(\.\d+)*((a|b|rc)\d+)?(\.post\d+)?(\.dev\d+)?(\+[a-z0-9]+(\.[a-z0-9]+)*)?")
 """The normal form of a version. uv refuses an environment in which any package has an invalid version."""
 
