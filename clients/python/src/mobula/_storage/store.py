@@ -276,10 +276,11 @@ class _ResumingReader:
 
     def _read_once(self, size: int) -> bytes:
         try:
-            if self._stream is None:
-                self._stream = self._store.open_once(self._path, seekable=True)
-                self._stream.seek(self._position)
-            return bytes(self._stream.read(size))
+            stream: Any = self._stream
+            if stream is None:
+                stream = self._stream = self._store.open_once(self._path, seekable=True)
+                stream.seek(self._position)
+            return bytes(stream.read(size))
         except Exception:
             self._drop_stream()
             raise
