@@ -30,6 +30,9 @@ if [[ ! -x $prefix/bin/pip ]]; then
   rm -rf "$prefix"
   micromamba create --quiet --yes --no-pyc --prefix "$prefix" --channel conda-forge "python=$version" pip
 fi
+if [[ $version == 3.15 ]]; then
+  packages+=(--override clients/python/constraints-3.15.txt)
+fi
 uv pip install --quiet --python "$prefix/bin/python" "${packages[@]}"
 tools/install-python-copy.sh --python "$prefix/bin/python"
 
