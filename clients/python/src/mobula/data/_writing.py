@@ -61,16 +61,16 @@ class Writing(Results):
         name = f"Write{datasink.get_name()}"
         refuse_hooks(datasink, "min_bytes_per_write")
         compute = Compute.of(name, options if datasink.supports_distributed_writes else on_this_node(options))
-        if isinstance(datasink, FileSink):
-            datasink.set_retried_errors(self.context.retried_io_errors)
         if self.context.checkpoint_config is not None:
             from mobula.data._resume.write import CheckpointedWrite
 
             CheckpointedWrite(self.context, plan, datasink, compute, self._running).run()
             return
         step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=type(datasink) is FileSink)
-        if isinstance(datasink, FileSink) and not datasink.begin():
-            return
+        if isinstance(datasink, FileSink):
+            datasink.set_retried_errors(self.context.retried_io_errors)
+            if not datasink.begin():
+                return
         if type(datasink).on_write_start is not Datasink.on_write_start and read_signature(datasink.on_write_start).parameters:
             plan = WriteAfterFirstBlock(plan, datasink.on_write_start, step, compute)
         else:

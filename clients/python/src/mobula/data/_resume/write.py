@@ -83,6 +83,7 @@ class CheckpointedWrite:
             raise _cannot_resume(f"the writer {type(sink).__name__}")
         if context.max_errored_blocks:
             raise _cannot_resume("max_errored_blocks")
+        sink.set_retried_errors(context.retried_io_errors)
         self._id_column, self._sink, self._compute, self._running = config.id_column, ResumableSink(sink), compute, running
         step = Step(f"Write{sink.get_name()}", self._sink.write_portion, sink.min_rows_per_write or 0, light=type(sink) is FileSink)
         self._read, reader, self._stages = _split(then(plan, [step], compute))
