@@ -47,7 +47,7 @@ type groupDirectory struct {
 
 // The next four methods implement groupRecords. They go through peeringMethods, which keeps their code out of users' programs.
 
-func (gd *groupDirectory) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
+func (gd *groupDirectory) onGroupQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
 	return gd.peering.queryGroups(gd, s, q, r)
 }
 

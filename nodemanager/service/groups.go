@@ -45,7 +45,7 @@ type placementGroups struct {
 
 // groupRecords is what a node that has peers or is persistent does in addition for its groups. groupDirectory implements it.
 type groupRecords interface {
-	onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool)
+	onGroupQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool) // Under the name onQuery, the linker would keep that method of every component.
 	onRemoved(group [16]byte)
 	find(t *template, group [16]byte) (p *placementGroup, searching bool)
 	route(t *template, spec *scheduler.Spec, p *placementGroup, bundle int) *mobulav1.ErrorValue
@@ -107,7 +107,7 @@ func (pg *placementGroups) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Re
 		r.Error = badRequest("a node does not ask its peers about placement groups")
 		return false
 	}
-	if keepsDetached(pg.shared) && pg.directory.onQuery(s, q, r) {
+	if keepsDetached(pg.shared) && pg.directory.onGroupQuery(s, q, r) {
 		return true
 	}
 	switch k := q.GetKind().(type) {
