@@ -198,12 +198,18 @@ func (s *Sender) send(ctx context.Context, p *heartbeater) error {
 	}
 	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(Timeout), p.heard.Add(p.lease)))
 	defer cancel()
-	answer, err := mobulav1.NewControlPlaneServiceClient(s.Control).Beat(ctx, &mobulav1.BeatRequest{Ref: s.Ref, Free: p.now.free, Queued: p.now.queued})
+	handled, awaitsSettlement := s.Node.Deaths()
+	answer, err := mobulav1.NewControlPlaneServiceClient(s.Control).Beat(ctx, &mobulav1.BeatRequest{
+		Ref: s.Ref, Free: p.now.free, Queued: p.now.queued, HandledDeaths: uint64(handled), AwaitsSettlement: awaitsSettlement,
+	})
 	p.behind = err != nil
 	switch result := status.Convert(err); result.Code() {
 	case codes.OK:
 		p.reported, p.known, p.lease = p.now, true, grantedLease(s.Lease, time.Duration(answer.GetLeaseNs()))
 		s.Learn(answer.GetServers())
+		if answer.GetSettled() {
+			s.Node.DeathsSettled(handled)
+		}
 	case codes.NotFound: // At first, the node's registration may still be in progress.
 		if p.known {
 			return errors.New("the cluster no longer knows this node")

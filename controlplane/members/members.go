@@ -20,6 +20,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/accelerator"
+	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -47,6 +48,8 @@ type Members struct {
 	leading time.Time // when this server began to lead; zero while it does not lead
 	term    uint64    // the term in which it leads; another server may have led between two checks
 	checked time.Time
+
+	settlement settlement
 }
 
 // member is one epoch of a live node.
@@ -57,6 +60,7 @@ type member struct {
 	lastHeartbeat time.Time     // zero before the first heartbeat
 	free          []*mobulav1.Quantity
 	queued        uint32
+	handled       deaths.Digest // the deaths after which it has renewed its holds
 }
 
 // Open starts watching the nodes of a shard. A node that sends no heartbeat for the lease in its record is marked dead. The given lease
@@ -116,7 +120,8 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	at := m.enter(who, record)
 	at.lastHeartbeat, at.free, at.queued = time.Now(), r.GetFree(), r.GetQueued()
 	m.cluster.Heartbeat(who, at.free, at.queued)
-	return &mobulav1.BeatResponse{LeaseNs: at.timeout.Nanoseconds()}, nil
+	at.handled = deaths.Digest(r.GetHandledDeaths())
+	return &mobulav1.BeatResponse{LeaseNs: at.timeout.Nanoseconds(), Settled: r.GetAwaitsSettlement() && m.isSettled(at.handled, at.lastHeartbeat)}, nil
 }
 
 // enter adds or updates a member from its record. The caller holds mu.
@@ -203,8 +208,9 @@ func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	return lost
 }
 
-// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. The caller holds mu.
-func (m *Members) syncNodes() {
+// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. It returns the digest of all
+// deaths. The caller holds mu.
+func (m *Members) syncNodes() (all deaths.Digest) {
 	nodes, err := m.shard.Stale().Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES})
 	if err != nil {
 		panic("invariant: the table of nodes has a prefix: " + err.Error())
@@ -212,6 +218,7 @@ func (m *Members) syncNodes() {
 	for r := range nodes {
 		record := r.GetNode()
 		who := id.Node(record.GetRef().GetNodeId())
+		all ^= deaths.Of(record)
 		if record.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
 			m.enter(who, record)
 		} else if m.members[who] != nil {
@@ -219,6 +226,7 @@ func (m *Members) syncNodes() {
 			m.cluster.Drop(who)
 		}
 	}
+	return all
 }
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

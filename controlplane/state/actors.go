@@ -153,14 +153,16 @@ func mayRestart(a *mobulav1.ActorRecord, kind mobulav1.CauseKind) bool {
 	}
 }
 
-// transferActor transfers the ownership of an actor to another node. The loss of the old owner may already be recorded, and the actor
-// marked dead.
+// transferActor transfers the ownership of an actor to another node. The actor must be recorded as lost with its node. Before
+// version 4, a node could also take it from a live owner.
 func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
 	actor, _ := s.actors.get(string(c.GetActorId()))
 	if _, refused := s.alive(c.GetActorId()); refused != nil && actor.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		return refused
 	}
-	if _, refused := s.running(actor.GetJobId()); refused != nil && !actor.GetDetached() {
+	job, _ := s.jobs.get(string(actor.GetJobId()))
+	outlives := actor.GetDetached() || s.knowsClaims() && actor.GetOutlivesDriver() && job.GetOpen()
+	if _, refused := s.running(actor.GetJobId()); refused != nil && !outlives {
 		return refused
 	}
 	newOwner, refused := s.liveNode(c.GetNode())
@@ -173,9 +175,10 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	if orderly := epochText(actor.GetNode()) + shutDown; c.GetSpareShutdown() && strings.HasPrefix(actor.GetCause().GetMessage(), orderly) {
 		cause.Kind, cause.Message = mobulav1.CauseKind_CAUSE_KIND_DRAINED, orderly
 	}
+	lost := actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD
 	switch from := string(c.GetFrom()); {
-	case actor.GetDetached() && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || len(c.GetJobId()) != idSize),
-		!actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
+	case actor.GetDetached() && (!lost || len(c.GetJobId()) != idSize), s.knowsClaims() && !lost,
+		!s.knowsClaims() && !actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId())
 	case !mayRestart(actor, cause.GetKind()):
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()), actor)

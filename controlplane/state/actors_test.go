@@ -188,9 +188,10 @@ func TestAnActorGetsOnlyOneNewOwner(t *testing.T) {
 		}
 		r.ok(actorAlive(elsewhere, 1, 3, 1))
 		r.ok(actorDead(ended, 1, exited))
-		if markedDead {
-			r.ok(nodeDead(2, 1))
+		if !markedDead {
+			r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, transfer(named, 1)) // Its owner may still run it.
 		}
+		r.ok(nodeDead(2, 1))
 		if got := r.ok(transfer(named, 1)); got.GetIncarnation() != 2 {
 			t.Errorf("the new owner is told %v", got)
 		}

@@ -11,7 +11,7 @@ const (
 	MaxName = 256
 	// MaxValue is the longest value of a key in bytes.
 	MaxValue = 1 << 20
-	// KeyReserve is by how many bytes a write with PutKey.use_reserve may exceed the limit of all keys. It is room for 10,000 fences.
+	// KeyReserve is by how many bytes a write with PutKey.use_reserve may exceed the limit of all keys. Only entries of earlier versions have that field.
 	KeyReserve = 1 << 20
 	// MaxLineageSpec is the longest lineage spec in bytes; larger arguments become objects.
 	MaxLineageSpec = 4 << 10
@@ -52,6 +52,8 @@ const (
 //   - Version 2 adds Batch.sender, and refuses the commands of a dead node.
 //   - Version 3 keeps a job open while it has a detached actor, and adds CreateActor.outlives_driver.
 //   - Version 4 adds the records of placement groups, and converts the keys that have held detached groups and the names of groups.
+//     It adds ClaimActor. An actor is inherited only once it is recorded as lost, and the loss of a node that has not started an actor uses no
+//     restart.
 const EntryVersion = 4
 
 // idSize is the length of node, job, actor, task, worker and client ids.

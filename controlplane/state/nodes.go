@@ -113,9 +113,14 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 	for _, key := range s.liveActorsByNode.keys(epochKey(ref), s.actors.len()) {
 		actor, _ := s.actors.get(key[len(key)-idSize:])
 		owner, refused := s.liveNode(actor.GetHome())
-		if refused == nil && epochKey(owner.GetRef()) != epochKey(ref) && mayRestart(actor, restartCause.GetKind()) {
+		switch owned := refused == nil && epochKey(owner.GetRef()) != epochKey(ref); {
+		case owned && s.knowsClaims() && actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE: // The owner knows whether it may have started.
+			next := proto.CloneOf(actor)
+			next.Node = owner.GetRef()
+			s.putActor(next)
+		case owned && mayRestart(actor, restartCause.GetKind()):
 			s.restartActor(actor, restartCause, owner.GetRef())
-		} else {
+		default:
 			s.finalizeActor(actor, cause)
 		}
 	}

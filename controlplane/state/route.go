@@ -20,6 +20,8 @@ func actorOf(c *mobulav1.Command) []byte {
 		return k.MarkActorDead.GetActorId()
 	case *mobulav1.Command_InheritActor:
 		return k.InheritActor.GetActorId()
+	case *mobulav1.Command_ClaimActor:
+		return k.ClaimActor.GetActorId()
 	case *mobulav1.Command_EndActor:
 		return k.EndActor.GetActorId()
 	default:

@@ -210,6 +210,8 @@ func (s *State) dispatch(c *mobulav1.Command) *mobulav1.CommandResult {
 		return s.markActorDead(k.MarkActorDead)
 	case *mobulav1.Command_InheritActor:
 		return s.transferActor(k.InheritActor)
+	case *mobulav1.Command_ClaimActor:
+		return s.claimActor(k.ClaimActor)
 	case *mobulav1.Command_EndActor:
 		return s.endActor(k.EndActor)
 	case *mobulav1.Command_PutFunctions:

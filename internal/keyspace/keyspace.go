@@ -13,7 +13,7 @@ const (
 	Snapshots = "mobula.dev/detached-snapshots"
 	// DetachedGroups is where version 0.2.0 and earlier have kept detached placement groups. The control plane converts its keys into records.
 	DetachedGroups = "mobula.dev/detached-groups"
-	// Fences has the requests to stop the actors of a lost link.
+	// Fences is where version 0.2.0 and earlier have kept the requests to stop the actors of a lost link.
 	Fences = "mobula.dev/fences"
 	// GroupNames is where version 0.2.0 and earlier have kept the names of placement groups. The control plane deletes its keys.
 	GroupNames = "mobula.dev/groups"

@@ -120,13 +120,6 @@ func (a Actor) OwnerDied() *mobulav1.ErrorValue {
 	return e
 }
 
-// Fenced returns the cause of death of an actor that was stopped on one node, because a node that may restart it has lost its connection to that node.
-func (a Actor) Fenced() *mobulav1.ErrorValue {
-	e := a.errorOf(mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED, "was stopped on this node, because the connection to the node that may restart it has closed", "")
-	e.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
-	return e
-}
-
 // Restarting returns the error of a call that the actor had received when it died of cause, and that may not run again after the restart.
 func (a Actor) Restarting(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e := a.errorOf(mobulav1.ErrorReason_ERROR_REASON_ACTOR_PROCESS_DIED, "died while the call was with it and is being restarted: ", cause.GetMessage())

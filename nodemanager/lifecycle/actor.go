@@ -84,6 +84,7 @@ type Actor struct {
 	unreachable       bool // no handle to the actor remains
 	killPending       bool // see ExpectKill
 	livesRemotely     bool // see LivesRemotely
+	hostUnknown       bool // see AwaitsHost
 	nameDecided       bool // the claim on the actor's name has been answered
 	outlivesDriver    bool // the actor is detached, or descends from a detached actor
 	blocked           int  // number of calls at the executor that are blocked in a get
@@ -325,7 +326,7 @@ func (l *Machine) TerminateActor(a *Actor, death *mobulav1.ErrorValue, kill bool
 		return
 	}
 	was, x := a.state, a.executor
-	a.state, a.death, a.diedAt = Dead, death, now
+	a.state, a.death, a.diedAt, a.hostUnknown = Dead, death, now, false
 	if was == Alive {
 		l.removeActor(a, kill)
 		l.freeLane(a)

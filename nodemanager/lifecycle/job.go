@@ -114,13 +114,8 @@ func (l *Machine) JobDetached(j *Job, actors []*Actor, tasks []*Task, now int64)
 	}
 }
 
-// OwnerGone stops actors and function tasks whose owner is gone, except for detached actors.
-func (l *Machine) OwnerGone(actors []*Actor, tasks []*Task, gone *mobulav1.ErrorValue, now int64) {
-	for _, a := range actors {
-		if !a.class.Detached {
-			l.TerminateActor(a, gone, true, now)
-		}
-	}
+// OwnerGone stops function tasks whose owner is gone.
+func (l *Machine) OwnerGone(tasks []*Task, gone *mobulav1.ErrorValue, now int64) {
 	for _, t := range tasks {
 		l.stopFunction(t, gone, now)
 	}

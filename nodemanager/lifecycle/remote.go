@@ -70,7 +70,7 @@ func (l *Machine) requeue(t *Task, p placement) {
 }
 
 // RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that is queued again uses up
-// one retry, because it may have run on that node.
+// one retry, because it may have run on that node. Its actors may still run there, so they await their host.
 func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorValue, now int64) {
 	l.now, x.gone = now, true
 	for _, t := range slices.Backward(tasks) { // backward, because each is queued at the front
@@ -82,7 +82,7 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 		case t.Spec.Kind == Creation: // it uses the actor's restarts instead of retries
 			l.markDone(t)
 			l.emitOutcome(Effect{Kind: Drop, Task: t})
-			l.actorNodeLost(x, t.actor, cause)
+			l.Routing().awaitHost(t.actor, cause)
 		case t.Stopped() != nil:
 			l.fail(t, t.Stopped())
 		case !t.mayRetry():
@@ -98,19 +98,9 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 			}
 		}
 	}
-	actors := x.actors
-	x.actors = nil
-	for _, a := range actors {
-		l.actorNodeLost(x, a, cause)
+	for _, a := range slices.Clone(x.actors) {
+		l.Routing().awaitHost(a, cause)
 	}
-}
-
-// actorNodeLost handles the loss of the remote node that hosted an actor or ran its constructor.
-func (l *Machine) actorNodeLost(x *Executor, a *Actor, cause *mobulav1.ErrorValue) {
-	if x.Spares(a) && a.state != Dead {
-		a.addUncountedRestarts(1)
-	}
-	l.crashed(a, cause)
 }
 
 // FailForwarded fails forwarded tasks because their job has finished.

@@ -26,6 +26,16 @@ func (o *Object) Abandoned(node id.Node) {
 	o.drop(func(c replica) bool { return c.Node == node && !c.complete })
 }
 
+// Copies returns the nodes that have reported a complete copy.
+func (o *Object) Copies() (peers []Peer) {
+	for _, r := range o.copies {
+		if r.complete {
+			peers = append(peers, r.Peer)
+		}
+	}
+	return peers
+}
+
 // LinkClosed forgets the copy and the requests of the node behind a link. It does not concern the upstream: see UpstreamLost.
 func (o *Object) LinkClosed(link any) {
 	o.drop(func(c replica) bool { return c.Link == link })

@@ -90,10 +90,12 @@ type Object struct {
 
 // overflow holds an object's waiters, and its holders and subscribers beyond the first.
 type overflow struct {
-	holds   []holds
-	subs    []subscription
-	waiters []any
-	stamp   uint64 // see Suspect.Stamp; 0 if the object has got a hold since it was last a suspect
+	holds          []holds
+	subs           []subscription
+	waiters        []any
+	stamp          uint64 // see Suspect.Stamp; 0 if the object has got a hold since it was last a suspect
+	watched        bool   // see Directory.Watch
+	watchedHolders bool   // see Directory.WatchHolders
 }
 
 type holds struct {
@@ -140,6 +142,10 @@ const (
 	Deliver
 	// ArgReady: Object has its outcome. Notify the Waiters.
 	ArgReady
+	// Released: the watched Object has lost a holder or an internal hold, and is still held.
+	Released
+	// HolderGone: a session no longer holds Object, whose holders are watched. Object may have been freed since.
+	HolderGone
 )
 
 // Effect is an action that the caller must perform.
@@ -228,6 +234,7 @@ func (d *Directory) Release(o *Object, s Session) error {
 	if o.holds > 0 && o.holder == s {
 		if o.holds--; o.holds == 0 {
 			d.removeHeld(s, o.at)
+			d.reportHolderGone(o)
 			d.maybeFree(o)
 		}
 		return nil
@@ -237,6 +244,7 @@ func (d *Directory) Release(o *Object, s Session) error {
 			if o.overflow.holds[i].count--; h.count == 1 {
 				o.overflow.holds = slices.Delete(o.overflow.holds, i, i+1)
 				d.removeHeld(s, h.at)
+				d.reportHolderGone(o)
 				d.maybeFree(o)
 			}
 			return nil
@@ -316,7 +324,7 @@ func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 		if len(m.waiters) > 0 {
 			d.effects = append(d.effects, Effect{Kind: ArgReady, Object: o, Waiters: m.waiters})
 		}
-		if m.subs, m.waiters = nil, nil; len(m.holds) == 0 {
+		if m.subs, m.waiters = nil, nil; len(m.holds) == 0 && !m.watched && !m.watchedHolders {
 			o.overflow = nil
 		}
 	}
@@ -407,6 +415,7 @@ func (d *Directory) SessionGone(s Session) {
 		o.forget(s)
 	}
 	for _, o := range m.objects {
+		d.reportHolderGone(o)
 		d.maybeFree(o)
 	}
 }
@@ -431,6 +440,7 @@ func (d *Directory) MayHaveCycles() bool { return len(d.forwardRefs) > 0 }
 // maybeFree frees the object if it has no holds, and then the objects that only its value held.
 func (d *Directory) maybeFree(o *Object) {
 	if o.held() {
+		d.reportRelease(o)
 		return
 	}
 	d.release = append(d.release, o)
@@ -450,8 +460,28 @@ func (d *Directory) maybeFree(o *Object) {
 			r.internal--
 			if !r.held() {
 				d.release = append(d.release, r)
+			} else {
+				d.reportRelease(r)
 			}
 		}
+	}
+}
+
+// Watch asks for the effect Released for an object, until it is freed.
+func (d *Directory) Watch(o *Object) { o.ensureOverflow().watched = true }
+
+// WatchHolders asks for the effect HolderGone for an object, until it is freed.
+func (d *Directory) WatchHolders(o *Object) { o.ensureOverflow().watchedHolders = true }
+
+func (d *Directory) reportHolderGone(o *Object) {
+	if o.overflow != nil && o.overflow.watchedHolders {
+		d.effects = append(d.effects, Effect{Kind: HolderGone, Object: o})
+	}
+}
+
+func (d *Directory) reportRelease(o *Object) {
+	if o.overflow != nil && o.overflow.watched {
+		d.effects = append(d.effects, Effect{Kind: Released, Object: o})
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/smallsort"
 )
 
-// This file defines a stored format, which nodes of different versions share.
+// This file defines the format of lineage records. They last only as long as their job.
 //
 // An encoded record consists of its total length, the CRC-32 of its body, and the body, which is an encoded mobulav1.Will. The length and
 // the checksum have four bytes each, in big-endian order. The record is cut into pieces, and each piece is one entry of the control
@@ -30,13 +30,18 @@ const (
 	encodedMax = pieceSize * BatchPieces
 )
 
-// Key names the set of records that one node writes for another in one job.
+// Key names the records of one node.
 type Key struct {
-	// Job is the job of the objects.
-	Job id.Job
-	// Owner writes the records. NewOwner reads them if Owner is lost.
-	Owner, NewOwner id.Node
+	// Owner writes the records. The nodes that hold its objects read them if it is lost.
+	Owner id.Node
 }
+
+// Claim returns the key of the entry that names the new owner of one of the node's objects. The first node that writes the entry wins.
+// For a task that runs again, the object is the task's first result.
+func (k Key) Claim(oid id.Object) []byte { return k.piece(oid, claimIndex) }
+
+// claimIndex is an index that no piece has.
+const claimIndex = -1
 
 // Pieces yields the key and the bytes of each piece of an object's encoded record.
 func (k Key) Pieces(oid id.Object, encoded []byte) iter.Seq2[[]byte, []byte] {
@@ -53,13 +58,13 @@ func (k Key) Pieces(oid id.Object, encoded []byte) iter.Seq2[[]byte, []byte] {
 
 // piece returns the key of one piece in the lineage table.
 func (k Key) piece(oid id.Object, index int) []byte {
-	sum := sha256.Sum256(binary.BigEndian.AppendUint32(slices.Concat(k.Job[:], k.Owner[:], k.NewOwner[:], oid[:]), uint32(index)))
+	sum := sha256.Sum256(binary.BigEndian.AppendUint32(slices.Concat(k.Owner[:], oid[:]), uint32(index)))
 	return sum[:id.TaskSize]
 }
 
-// TemplateID returns the id under which the record of a template is stored. The argument identifies the template within its job.
-func TemplateID(templateKey string) id.Object {
-	sum := sha256.Sum256([]byte(templateKey))
+// TemplateID returns the id under which the record of a template is stored. templateKey identifies the template within its job.
+func TemplateID(job id.Job, templateKey string) id.Object {
+	sum := sha256.Sum256(append(job[:], templateKey...))
 	return id.Object(sum[:id.ObjectSize])
 }
 
@@ -162,6 +167,11 @@ func (l Loaded) Actors() iter.Seq2[id.Actor, *mobulav1.Template] {
 			}
 		}
 	}
+}
+
+// IsActor reports whether an object has the record of an actor.
+func (l Loaded) IsActor(oid id.Object) bool {
+	return l.template(l[oid]).GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR
 }
 
 // template returns a new copy of the template of a task's record. It returns nil for other records, and if the template is missing.

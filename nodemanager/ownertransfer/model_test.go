@@ -136,7 +136,7 @@ func (m *model) ResubmitTask(tid id.Task, _ *mobulav1.Template, _ []byte) bool {
 }
 
 func (m *model) records(node int) Loaded {
-	template := TemplateID("function")
+	template := TemplateID(id.Job{}, "function")
 	encoded, err := (&mobulav1.Template{Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION}).MarshalVT()
 	if err != nil {
 		panic(err)

@@ -89,13 +89,6 @@ func (rs *Records) Write(s Store, r *Record) bool {
 	return true
 }
 
-// MarkUnwritten makes Write treat all records as new. Call it when the records get another Key.
-func (rs *Records) MarkUnwritten() {
-	for _, r := range rs.byID {
-		r.written = false
-	}
-}
-
 // Release drops the creator's reference to a record, if there is a record and it still has that reference. Call it when the object is
 // freed. For a template, call it once the record of the first task has been added or rejected.
 func (rs *Records) Release(s Store, oid id.Object) {
@@ -134,6 +127,9 @@ func (rs *Records) remove(s Store, r *Record) {
 		s.Delete(r.id, r.encoded)
 	}
 }
+
+// Replaceable reports whether a record can be revoked without harm, because no other record depends on it.
+func (r *Record) Replaceable() bool { return r.held && r.refs == 1 }
 
 func (r *Record) cost() int { return len(r.encoded) + recordOverhead }
 

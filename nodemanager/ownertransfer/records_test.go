@@ -56,9 +56,6 @@ func TestRecordsAreCountedAndDeletedWithTheirLastReference(t *testing.T) {
 					if store.unavailable = random.IntN(4) == 0; rs.Get(oid) != nil {
 						checkWrite(t, &rs, store, rs.Get(oid))
 					}
-				case 4:
-					clear(store.stored)
-					rs.MarkUnwritten()
 				default:
 					var needs []*Record
 					for range random.IntN(3) {

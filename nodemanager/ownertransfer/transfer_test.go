@@ -110,7 +110,7 @@ func (s *simulation) run() {
 // createObjects creates values, task results and actors, each of which may depend on earlier ones, and returns their records.
 func (s *simulation) createObjects() Loaded {
 	records := make(Loaded)
-	function, actor := TemplateID("function"), TemplateID("actor")
+	function, actor := TemplateID(id.Job{}, "function"), TemplateID(id.Job{}, "actor")
 	for oid, kind := range map[id.Object]mobulav1.TemplateKind{function: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, actor: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR} {
 		encoded, err := (&mobulav1.Template{Kind: kind}).MarshalVT()
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
@@ -30,7 +31,7 @@ type actor struct {
 	checkpoint   actorCheckpoint
 	lineage      actorLineage
 	alias        actorAliases
-	hostLoss     actorHostLoss
+	placement    actorPlacement
 	awaitingPull []pendingRun // calls whose arguments are being pulled, and the calls behind them
 
 	deathRecordedByPeer bool // another node reports the actor's death to the control plane
@@ -52,10 +53,14 @@ type actorSpec struct {
 	codeIsNew  bool                 // this node has stored the code, with an incomplete spec
 }
 
-// actorHostLoss is what the owner of an actor knows about the loss of the actor's host.
-type actorHostLoss struct {
-	drained bool       // the host was drained or shut down, so the next restart does not count
-	fence   *linkFence // set while the previous incarnation may still run there; the next incarnation waits for it
+// actorPlacement is the state of an actor whose owner and host are different nodes.
+type actorPlacement struct {
+	host     peerref.Ref // on the owner: the latest host whose link has closed
+	away     bool        // on the owner: the latest constructor was sent to another node
+	spared   bool        // on the owner: the host was drained or has not got the constructor, so the next restart does not count
+	kill     bool        // on the owner: a kill that allows a restart waits for the host
+	claiming bool        // on the host: this node has asked to become the owner
+	declined bool        // on the host: the owner will create the actor elsewhere
 }
 
 // actorCheckpoint is the state that an actor has saved.
@@ -68,12 +73,8 @@ type actorCheckpoint struct {
 // actorLineage is an actor's part in the reconstruction of lost objects.
 type actorLineage struct {
 	reconstruction.Actor
-	hasRecord bool  // the actor has a lineage record
-	takenOver *link // the closed link whose peer may restart the actor from that record
+	hasRecord bool // the actor has a lineage record
 }
-
-// expectTakeover notes that the link to the node for which the actor's record was written has closed.
-func (l *actorLineage) expectTakeover(lost *link) { l.takenOver = lost }
 
 // recordAttempted notes the lineage record that was created for the actor. r is nil if none could be created.
 func (l *actorLineage) recordAttempted(r *ownertransfer.Record) { l.hasRecord = r != nil }
@@ -161,13 +162,42 @@ func (a *actor) noteKill(allowRestart bool) {
 	}
 }
 
-// noteHostLost notes whether the peer of a closed link, which hosted the actor, was drained or shut down.
-func (a *actor) noteHostLost(l *link) { a.hostLoss.drained = l.Spares(&a.Actor) }
+// noteHost notes the peer that ran the actor when their link closed.
+func (a *actor) noteHost(host peerref.Ref) { a.placement.host = host }
+
+// noteHostLost notes whether the restart after the loss of the host is not counted. That restart also replaces a kill that has waited.
+func (a *actor) noteHostLost(spared bool) { a.placement.spared, a.placement.kill = spared, false }
+
+// noteAway notes whether the actor's latest constructor runs on another node.
+func (a *actor) noteAway(away bool) { a.placement.away = away }
+
+// delayKill makes a kill that allows a restart wait until the actor's host is found.
+func (a *actor) delayKill() { a.placement.kill = true }
+
+// takeKill reports whether a kill has waited, and forgets it.
+func (a *actor) takeKill() (waited bool) {
+	waited, a.placement.kill = a.placement.kill, false
+	return waited
+}
+
+// beginHandover notes that this node asks to become the actor's owner. It returns false if such a claim has no answer yet.
+func (a *actor) beginHandover() (first bool) {
+	first, a.placement.claiming = !a.placement.claiming, true
+	return first
+}
+
+// endHandover notes the answer to that claim.
+func (a *actor) endHandover() { a.placement.claiming = false }
+
+// decline notes that the actor's owner will create it elsewhere.
+func (a *actor) decline() { a.placement.declined, a.deathRecordedByPeer = true, true }
+
+func (a *actor) wasDeclined() bool { return a.placement.declined }
 
 // takeCauseKind returns why the current incarnation has died. A drain explains only one death, and never the final one.
 func (a *actor) takeCauseKind(final bool) mobulav1.CauseKind {
-	drained := a.hostLoss.drained
-	a.hostLoss.drained = false
+	drained := a.placement.spared
+	a.placement.spared = false
 	if drained && !final {
 		return mobulav1.CauseKind_CAUSE_KIND_DRAINED
 	}
@@ -205,6 +235,6 @@ func (a *actor) mayRunElsewhere() bool {
 	}
 	death := a.Death()
 	cutOff := death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED || death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST ||
-		death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED || a.lostItsOwner(death)
+		death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED
 	return a.LivesRemotely() || cutOff && a.Movable() && !a.killed && a.job.driverLink != nil
 }

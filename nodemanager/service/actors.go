@@ -37,7 +37,7 @@ type actorTable struct {
 	remote         checkpointPuller
 	lineageRecords recordRevoker
 	durable        actorPersister
-	fencer         ownerWaiter
+	handover       actorClaimer
 	resolver       holderFinder
 	router         remoteCaller
 
@@ -50,6 +50,7 @@ type actorTable struct {
 
 // checkpointPuller fetches the checkpoints of an actor that runs on a peer.
 type checkpointPuller interface {
+	announceOwners(l *link, refs ...*ownership.Object)
 	encodeFor(l *link, o *ownership.Object) []byte
 	onOwnerResult(s *session, m *mobulav1.Result) error
 	pull(o *ownership.Object, then func()) bool
@@ -79,9 +80,10 @@ type actorPersister interface {
 	forget(aid id.Actor)
 }
 
-// ownerWaiter delays the record of an actor's death while its owner may still restart the actor.
-type ownerWaiter interface {
-	afterOwnerIsGone(a *actor, owner *link, record func()) bool
+// actorClaimer records that this node is about to start an actor of another owner, or has declined it. The owner releases an actor whose handle it has dropped.
+type actorClaimer interface {
+	claim(a *actor)
+	release(a *actor)
 }
 
 // holderFinder deals with the actor that has a name for which a new actor has asked. Both methods call then under the lock.
@@ -149,7 +151,10 @@ func (ab *actorTable) create(t *task) {
 		prepareRestartHint(ab.loop, a)
 	}
 	switch {
-	case t.from.link != nil || t.HasRun(): // The actor's owner, or its previous owner, has recorded it and claimed its name.
+	case t.from.link != nil: // The actor's owner has claimed its name.
+		ab.handover.claim(a)
+		ab.tasks.schedule(t)
+	case t.HasRun(): // Its previous owner has recorded it.
 		ab.tasks.schedule(t)
 	case a.name != "", a.detached() && ab.cfg.Network != nil && !a.job.transient(): // The record of a detached actor keeps its job open.
 		ab.claimName(a)
@@ -199,6 +204,7 @@ func (ab *actorTable) callFromPeer(a *actor, t *task, m *mobulav1.Submit) {
 	}
 	if ab.lifecycle.Routing().PeerCall(callee, t.caller(m), &t.Task, earlier, m, ab.loop.now()) {
 		ab.dir.Retain(a.handle)
+		markShared(t.tmpl.job, a.job, t.refs) // The call may outlast its job.
 	}
 	ab.loop.applyLifecycleEffects()
 }
@@ -243,6 +249,7 @@ func (ab *actorTable) releaseHandle(a *actor) {
 func (ab *actorTable) onCreated(a *actor, w *worker) {
 	a.lastWorker, w.hosted = w, w.hosting(ab.shared, a.id)
 	a.Lane().Record = a
+	a.noteAway(false)
 	ab.recordAlive(a)
 	ab.durable.persist(a)
 }
@@ -302,12 +309,8 @@ func (ab *actorTable) restart(a *actor) {
 		return
 	}
 	prepareRestartHint(ab.loop, a)
-	t := ab.tasks.newRestart(a)
-	if f := a.hostLoss.fence; f != nil {
-		f.delay(t)
-		ab.killIfRecorded(a, t)
-	}
-	ab.lifecycle.ScheduleRestart(&a.Actor, &t.Task, ab.loop.now())
+	a.noteAway(false)
+	ab.lifecycle.ScheduleRestart(&a.Actor, &ab.tasks.newRestart(a).Task, ab.loop.now())
 }
 
 // unknownActor returns the error of a call to an actor that the node does not know.
@@ -368,22 +371,19 @@ func (ab *actorTable) kill(a *actor, m *mobulav1.KillActor) {
 	if a.State() == lifecycle.Dead {
 		return
 	}
-	a.noteKill(!m.GetNoRestart())
+	if a.noteKill(!m.GetNoRestart()); a.AwaitsHost() && !m.GetNoRestart() && a.MayRestart() {
+		a.delayKill()
+		return
+	}
 	ab.lifecycle.KillActor(&a.Actor, a.Identity().Killed(), !m.GetNoRestart(), ab.loop.now())
 	ab.loop.applyLifecycleEffects()
 }
 
-// killIfRecorded kills an actor that this node owns or hosts if its record has a kill. restart is a constructor that waits for that, or nil.
-func (ab *actorTable) killIfRecorded(a *actor, restart *task) {
-	if restart != nil {
-		restart.Await()
-	}
+// killIfRecorded kills an actor that this node owns or hosts if its record has a kill.
+func (ab *actorTable) killIfRecorded(a *actor) {
 	ab.peering.checkKill(ab.kills, a.id, func(killed bool) {
 		if killed {
 			ab.kill(a, &mobulav1.KillActor{NoRestart: true})
-		} else if restart != nil {
-			ab.lifecycle.ArgResolved(&restart.Task, false, ab.loop.now())
-			ab.loop.applyLifecycleEffects()
 		}
 	})
 }

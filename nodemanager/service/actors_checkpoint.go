@@ -34,13 +34,19 @@ func (ab *actorTable) onCheckpoint(s *session, m *mobulav1.Checkpoint) error {
 		return nil // The actor will never restart.
 	}
 	if l := a.creation.from.link; l != nil && l != s.link && l.session != nil {
-		ab.dir.Hold(o, l.session.id)
-		markShared(jobOf(o), l.job, o.Value().Refs)
-		ab.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CHECKPOINT, &mobulav1.Checkpoint{ActorId: m.GetActorId(), ObjectId: m.GetObjectId(), Value: ab.remote.encodeFor(l, o)})
+		ab.sendCheckpoint(a, o, l)
 	}
 	ab.dir.Retain(o)
 	ab.pullCheckpoint(a, o)
 	return nil
+}
+
+// sendCheckpoint gives an actor's checkpoint to its owner, which is the peer of an open link.
+func (ab *actorTable) sendCheckpoint(a *actor, o *ownership.Object, l *link) {
+	ab.dir.Hold(o, l.session.id)
+	markShared(jobOf(o), l.job, o.Value().Refs)
+	ab.remote.announceOwners(l, o.Value().Refs...)
+	ab.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CHECKPOINT, &mobulav1.Checkpoint{ActorId: a.id[:], ObjectId: o.ID[:], Value: ab.remote.encodeFor(l, o)})
 }
 
 // pullCheckpoint keeps a checkpoint once its bytes are on this node. It pulls one checkpoint at a time. Of the checkpoints that are saved

@@ -2,7 +2,6 @@ package service
 
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
 // isDurable reports whether an actor must survive the loss of its owner's node and of its own node.
@@ -10,75 +9,47 @@ func (ab *actorTable) isDurable(a *actor) bool {
 	return keepsDetached(ab.shared) && a.detached() && a.Movable()
 }
 
-// fenceDetached kills an actor whose constructor returned after the control plane had marked the actor dead together with its owner. Another
-// node may have restarted the actor. Otherwise no lookup finds it, and it would keep its resources for ever.
-func (ab *actorTable) fenceDetached(a *actor, r *mobulav1.CommandResult) {
-	code, l := r.GetCode(), a.creation.from.link
-	if l == nil || a.State() == lifecycle.Dead {
-		return
-	}
-	ended := code == mobulav1.ResultCode_RESULT_CODE_ENDED || code == mobulav1.ResultCode_RESULT_CODE_STALE
-	// A named actor is recorded before it is forwarded, so its record can be missing only long after its death.
-	forgotten := code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND && a.tmpl.options.GetName() != ""
-	if l.session == nil && (ended || forgotten) || ended && a.job.transient() { // A dead owner's link may close a moment later.
-		a.leaveDeathToPeer()
-		ab.end(a, a.Identity().OwnerDied(), true)
-	}
-}
-
 // reportDeath tells the control plane that an actor is permanently dead, unless another node decides that.
 func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
-	if a.declined(death) || ab.loop.closing() && a.ownerMayRestart() {
+	if a.isDeclinedBy(death) {
+		a.decline()
+	}
+	if a.wasDeclined() {
+		ab.handover.release(a)
+	}
+	if ab.loop.closing() && (a.ownerMayRestart() || a.placement.away && !a.killed) { // In the second case, the host becomes the owner.
 		a.leaveDeathToPeer()
 	}
 	if a.deathRecordedByPeer {
 		return
 	}
-	fenced := a.lineage.takenOver != nil && death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED
-	if !a.LivesRemotely() && !a.job.transient() && !fenced {
+	if !a.LivesRemotely() && !a.job.transient() {
 		ab.dead = appendBounded(ab.dead, a)
 	}
-	record := func() {
-		if ab.isDurable(a) && (!ab.loop.closing() || a.killed) {
-			ab.durable.forget(a.id)
-		}
-		if !a.LivesRemotely() {
-			ab.recordDeath(a, death, true)
-		}
+	if ab.isDurable(a) && (!ab.loop.closing() || a.killed) {
+		ab.durable.forget(a.id)
 	}
 	switch {
-	case fenced: // If the takeover has happened by then, the record is refused as outdated.
-		ab.fencer.afterOwnerIsGone(a, a.lineage.takenOver, record)
-	case a.lineage.hasRecord && !a.job.Driverless() && ab.jobs.presumedDead(a.job): // The new owner may restart the actor.
-		ab.fencer.afterOwnerIsGone(a, a.job.newOwnerLink(), record)
-	case !a.lostItsOwner(death) || !ab.fencer.afterOwnerIsGone(a, a.creation.from.link, record):
-		record()
+	case a.LivesRemotely():
+		if a.Movable() { // Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
+			ab.handover.release(a)
+		}
+	case a.placement.away && (a.killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED): // The kill may not reach the host.
+		ab.peering.recordKill(ab.kills, a.id, ab.durable.forget)
+	default:
+		ab.recordDeath(a, death, true)
 	}
 }
 
-// declined reports whether an actor has died on this node only because the node could not start it. Its owner then creates it elsewhere.
-func (a *actor) declined(death *mobulav1.ErrorValue) bool {
-	l := a.creation.from.link
-	return l != nil && l.session != nil && a.lastWorker == nil && a.CreationTask() == &a.creation.Task && a.creation.Stopped() == nil && declines(death)
+// isDeclinedBy reports whether an actor has died on this node only because the node could not start it. Its owner then creates it elsewhere.
+func (a *actor) isDeclinedBy(death *mobulav1.ErrorValue) bool {
+	return a.creation.forwardedHere() && a.lastWorker == nil && a.CreationTask() == &a.creation.Task && a.creation.Stopped() == nil && declines(death)
 }
 
 // ownerMayRestart reports whether another node owns an actor, and may restart it when this node is gone. The restarts that this node has
 // left do not tell, because its shutdown uses one of them.
 func (a *actor) ownerMayRestart() bool {
 	return a.creation.from.link != nil && a.tmpl.options.GetMaxRestarts() != 0 && !a.killed
-}
-
-// lostItsOwner reports whether an actor was stopped because the link to its owner broke. If the owner is alive, it restarts the actor.
-func (a *actor) lostItsOwner(death *mobulav1.ErrorValue) bool {
-	l, kind := a.creation.from.link, death.GetKind()
-	return l != nil && l.session == nil && !l.saidGoodbye && a.MayRestart() && (kind == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
-		kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST)
-}
-
-// disown leaves an actor's record to its owner, which has replaced the actor or recorded its death. This node no longer lists the actor.
-func (ab *actorTable) disown(a *actor) {
-	a.leaveDeathToPeer()
-	ab.dead = without(ab.dead, a)
 }
 
 // outlivesDriver reports whether a record is that of a detached actor, or of a descendant of one.
@@ -93,6 +64,9 @@ func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult
 	}
 	ab.jobs.recordRemoteStart(a.job)
 	a.keepGroup(ab.shared, ab.recorder)
+	if l := a.creation.from.link; l != nil {
+		m.Node = l.ref().Record()
+	}
 	if a.name != "" {
 		m.Name, m.Namespace, m.GetIfExists = a.name, a.namespace, o.GetGetIfExists()
 	}
@@ -110,12 +84,11 @@ func (ab *actorTable) recordAlive(a *actor) {
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
 		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
 	}}}
-	if !keepsDetached(ab.shared) || !a.detached() {
-		ab.note(a, c)
+	if keepsDetached(ab.shared) && a.detached() || a.creation.forwardedHere() && a.isRecorded() {
+		ab.recorder.Record(c, nil) // The loss of this node counts as a restart only after this record.
 		return
 	}
-	// Without this record, the actor would be marked dead together with its owner's node.
-	ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDetached(a, r) })
+	ab.note(a, c)
 }
 
 // recordDeath records the end of an actor's incarnation. final says that no restart follows.

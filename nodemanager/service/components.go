@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -217,6 +218,11 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		byID:      make(map[id.Object]*trackedValue),
 		downloads: make(map[*pull]struct{}),
 	}
+	n.lenders = &lenderTable{
+		shared:   n.shared,
+		loop:     n.loop,
+		byObject: make(map[*ownership.Object]lender),
+	}
 	n.remote = &remoteObjects{
 		shared:    n.shared,
 		loop:      n.loop,
@@ -228,7 +234,33 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		peers:     n.peers,
 		locations: n.locations,
 		byID:      make(map[id.Object]*remoteObject),
-		lenders:   make(map[*ownership.Object]*link),
+		lenders:   n.lenders,
+	}
+	n.settler = &deathSettler{
+		shared:     n.shared,
+		loop:       n.loop,
+		status:     n.status,
+		peers:      n.peers,
+		unfinished: make(map[*link]*unfinishedRenewals),
+	}
+	n.keeper = &holdKeeper{
+		shared:    n.shared,
+		loop:      n.loop,
+		objects:   n.objects,
+		templates: n.templates,
+		peers:     n.peers,
+		settler:   n.settler,
+		kept:      make(map[ownership.Session]*link),
+	}
+	n.copies = &copyFinder{
+		shared:    n.shared,
+		loop:      n.loop,
+		objects:   n.objects,
+		peers:     n.peers,
+		locations: n.locations,
+		remote:    n.remote,
+		keeper:    n.keeper,
+		searches:  make(map[*link]int),
 	}
 	n.remoteActors = &remoteActors{
 		shared:  n.shared,
@@ -267,6 +299,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		byHandle:     make(map[*ownership.Object][]*route),
 	}
 	n.reconstruction = &reconstructor{
+		copies:    n.copies,
 		queries:   n.queries,
 		peers:     n.peers,
 		specs:     n.specs,
@@ -313,6 +346,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		groups:   n.groups,
 	}
 	n.orphans = &orphanage{
+		lenders:   n.lenders,
 		router:    n.router,
 		shared:    n.shared,
 		loop:      n.loop,
@@ -372,6 +406,8 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		answers:  n.answers,
 	}
 	n.lineageRecords = &lineageRecords{
+		loop:     n.loop,
+		remote:   n.remote,
 		shared:   n.shared,
 		overflow: n.overflow,
 		recorder: n.recorder,
@@ -414,13 +450,24 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		groups:  n.orphanedGroups,
 		names:   n.names,
 	}
-	n.fencer = &fencer{
+	n.hosts = &hostFinder{
+		shared:  n.shared,
+		loop:    n.loop,
+		objects: n.objects,
+		actors:  n.actors,
+		peers:   n.peers,
+		remote:  n.remote,
+		settler: n.settler,
+	}
+	n.handover = &actorHandover{
 		shared:   n.shared,
 		loop:     n.loop,
 		recorder: n.recorder,
-		jobs:     n.jobs,
 		workers:  n.workers,
 		actors:   n.actors,
+		peers:    n.peers,
+		settler:  n.settler,
+		orphans:  n.orphans,
 	}
 	n.ownerTransfers = &ownerTransfers{
 		shared:         n.shared,
@@ -435,11 +482,23 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote:         n.remote,
 		remoteActors:   n.remoteActors,
 		reconstruction: n.reconstruction,
-		lineageRecords: n.lineageRecords,
 		resolver:       n.resolver,
-		fencer:         n.fencer,
+		orphans:        n.orphans,
 	}
-	n.reborrower = &reborrower{
+	n.claimer = &objectClaimer{
+		jobs:           n.jobs,
+		shared:         n.shared,
+		loop:           n.loop,
+		recorder:       n.recorder,
+		peers:          n.peers,
+		settler:        n.settler,
+		lineageRecords: n.lineageRecords,
+		ownerTransfers: n.ownerTransfers,
+	}
+	n.renewer = &holdRenewer{
+		claimer:        n.claimer,
+		lineageRecords: n.lineageRecords,
+		lenders:        n.lenders,
 		shared:         n.shared,
 		loop:           n.loop,
 		objects:        n.objects,
@@ -448,7 +507,10 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote:         n.remote,
 		remoteActors:   n.remoteActors,
 		ownerTransfers: n.ownerTransfers,
-		unsent:         make(map[*link]*reborrowing),
+		settler:        n.settler,
+		copies:         n.copies,
+		byObject:       make(map[*ownership.Object]*renewal),
+		queues:         make(map[peerref.Ref][]*renewal),
 	}
 	n.durableFiles = &durableFiles{
 		shared:    n.shared,
@@ -469,6 +531,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		restored:  make(map[string]*ownership.Object),
 	}
 	n.durable = &durableActors{
+		remote:         n.remote,
 		shared:         n.shared,
 		loop:           n.loop,
 		overflow:       n.overflow,
@@ -487,10 +550,11 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		loop:     n.loop,
 		jobs:     n.jobs,
 		follower: n.follower,
-		actors:   n.actors,
 		peers:    n.peers,
 	}
 	n.watcher = &nodeWatcher{
+		renewer: n.renewer,
+		settler: n.settler,
 		shared:  n.shared,
 		loop:    n.loop,
 		jobs:    n.jobs,
@@ -499,6 +563,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		groups:  n.groupDirectory,
 	}
 	n.cycles = &cycleFinder{
+		lenders:        n.lenders,
 		shared:         n.shared,
 		loop:           n.loop,
 		jobs:           n.jobs,
@@ -546,6 +611,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		groups: n.groupDirectory,
 	}
 	n.drainer = &drainer{
+		renewer:  n.renewer,
 		shared:   n.shared,
 		mover:    n.mover,
 		events:   n.events,
@@ -657,7 +723,6 @@ func (n *Node) wireUpward() {
 	n.jobs.drainer = n.drainer
 	n.answers.send = n.objects.deliverNow
 	n.objects.remote = n.remote
-	n.objects.reborrower = n.reborrower
 	n.workers.envs = n.envs
 	n.oomHost.remote = n.remote
 	n.envs.tasks = n.tasks
@@ -675,17 +740,17 @@ func (n *Node) wireUpward() {
 	n.actors.router = n.router
 	n.actors.lineageRecords = n.lineageRecords
 	n.actors.durable = n.durable
-	n.actors.fencer = n.fencer
+	n.actors.handover = n.handover
 	n.actors.resolver = n.names
 	n.peers.spillback = n.spillback
 	n.peers.sessions = n.sessions
 	n.locations.remote = n.remote
 	n.remote.reconstruction = n.reconstruction
+	n.remote.renewer = n.renewer
 	n.remote.spillback = n.spillback
 	n.remote.lineageRecords = n.lineageRecords
 	n.spillback.drainer = n.drainer
 	n.groups.directory = n.groupDirectory
-	n.ownerTransfers.reborrower = n.reborrower
 	n.dispatcher.explainer = n.explainer
 	n.sessions.applyEffects = n.applyEffects
 	n.sessions.frames = n.frames

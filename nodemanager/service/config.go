@@ -32,8 +32,7 @@ type Config struct {
 	// Network connects to other nodes, and NetworkAddress is where they connect to this node. Network is nil outside a cluster.
 	Network        Network
 	NetworkAddress string
-	// HeartbeatInterval is the time between the heartbeats of the cluster's nodes. If it is 0, nodes send none, and this node restarts the
-	// actors of a lost peer without fencing that peer.
+	// HeartbeatInterval is the time between the heartbeats of the cluster's nodes. It is 0 if nodes send none.
 	HeartbeatInterval time.Duration
 	// ExtraLease is the time by which the node's lease exceeds the shortest lease. It is added to each timeout that must outlast an outage,
 	// or that waits until a node is declared dead.

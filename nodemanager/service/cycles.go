@@ -52,6 +52,7 @@ type cycleFinder struct {
 	actors         *actorTable
 	peers          *peerLinks
 	remote         *remoteObjects
+	lenders        *lenderTable
 	ownerTransfers *ownerTransfers
 
 	serve func(s *session, q *mobulav1.Query, r *mobulav1.Reply) // nil until FindActorCycles is called
@@ -243,6 +244,9 @@ func (cf *cycleFinder) heldAt(o *ownership.Object) ownership.Session {
 	}
 	if x := cf.remote.get(o.ID); x != nil && x.object == o && x.held && x.link.session != nil {
 		return x.link.session.id
+	}
+	if l := cf.lenders.linkOf(o); l != nil && l.session != nil && isBorrowed(o) {
+		return l.session.id
 	}
 	return 0
 }

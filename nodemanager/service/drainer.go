@@ -49,6 +49,7 @@ type drainer struct {
 	remote   *remoteObjects
 	durable  *durableActors
 	mover    *driverMover
+	renewer  *holdRenewer
 
 	reason   string // why the node is draining; empty if it is not
 	progress drainProgress
@@ -60,7 +61,8 @@ type drainProgress struct {
 	blockers    []string      // descriptions of what keeps the node from leaving
 	announced   int64         // when the peers were last notified
 	callsPaused bool          // only restartable actors are left, and the peers are asked not to call them
-	round       uint32        // how often callsPaused was set
+	round       uint32        // how often the peers were asked to confirm that
+	lastRound   bool          // the current round has begun after all calls had ended, so its confirmations follow their results
 	nextToggle  int64         // when callsPaused changes next, as long as calls are unfinished
 }
 
@@ -178,22 +180,40 @@ func (dn *drainer) mayLeave(values int, size uint64) bool {
 	default:
 		dn.progress.callsPaused, dn.progress.nextToggle = true, dn.loop.now()+int64(drainCallPause)
 	}
-	if dn.progress.callsPaused && !was {
+	idle := dn.progress.callsPaused && was && calls == 0 && dn.peersAreQuiet()
+	newRound := dn.progress.callsPaused && !was || idle && !dn.progress.lastRound
+	if newRound {
 		dn.progress.round++
+		dn.progress.lastRound = idle
 	}
-	if was != dn.progress.callsPaused || dn.progress.announced == 0 || dn.loop.now()-dn.progress.announced >= int64(drainAnnounceInterval) {
+	if newRound || was != dn.progress.callsPaused || dn.progress.announced == 0 || dn.loop.now()-dn.progress.announced >= int64(drainAnnounceInterval) {
 		dn.progress.announced = dn.loop.now()
-		dn.announce()
+		dn.announce(newRound)
 	}
 	if calls > 0 {
 		blockers = append(blockers, plural(calls, "actor call", "actor calls"))
 	}
 	dn.progress.blockers = blockers
-	quiet := true
+	return dn.progress.callsPaused && dn.peersAreQuiet() && len(blockers) == 0 && (dn.progress.lastRound || !hasPeers(dn.loop))
+}
+
+// peersAreQuiet reports whether all peers have confirmed the current round, and no frame waits behind a commit barrier.
+func (dn *drainer) peersAreQuiet() bool {
 	for _, s := range dn.loop.allSessions() {
-		quiet = quiet && (s.link == nil || s.link.quiet && s.held == nil)
+		if s.link != nil && (!s.link.quiet || s.held != nil) {
+			return false
+		}
 	}
-	return dn.progress.callsPaused && quiet && len(blockers) == 0
+	return true
+}
+
+func hasPeers(loop *eventLoop) bool {
+	for _, s := range loop.allSessions() {
+		if s.link != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // blockers describes what keeps the node from leaving. Unfinished calls of restartable actors are not included, but are counted in calls.
@@ -206,6 +226,7 @@ func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls i
 	for _, a := range dn.actors.all() {
 		switch {
 		case a.Remote() || a.State() == lifecycle.Dead || a.alias.target != nil:
+		case a.State() == lifecycle.Alive && !a.TakesPeerCalls() && !a.creation.forwardedHere() && !a.detached(): // Its host becomes its owner.
 		case a.creation.from.link != nil && a.creation.from.link.session != nil && a.Movable(), a.spec.stored && a.checkpoint.saved == nil:
 			calls += a.Waiting() + len(a.InFlight())
 		default:
@@ -268,11 +289,11 @@ func (dn *drainer) notice() *mobulav1.Vacancy {
 }
 
 // announce sends the notice to all peers.
-func (dn *drainer) announce() {
+func (dn *drainer) announce(newRound bool) {
 	m := dn.notice()
 	for _, s := range dn.loop.allSessions() {
 		if s.link != nil {
-			s.link.quiet = s.link.quiet && dn.progress.callsPaused
+			s.link.quiet = s.link.quiet && dn.progress.callsPaused && !newRound
 			dn.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
 		}
 	}
@@ -293,6 +314,7 @@ func (dn *drainer) onPeerDraining(l *link, m *mobulav1.Vacancy) {
 		dn.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
 	}
 	dn.remote.pullAll(l, drainPullsMax)
+	dn.peering.leaveDraining(dn.renewer, l)
 }
 
 // currentReason returns why the node is draining. It is empty if the node is not draining.

@@ -66,7 +66,10 @@ func TestAConfirmationOfAnEarlierPauseDoesNotCompleteADrain(t *testing.T) {
 	if leavesAfter(rounds[0]) {
 		t.Error("the node leaves although its peer may have sent more calls")
 	}
-	if !leavesAfter(rounds[2]) {
+	if leavesAfter(rounds[2]) {
+		t.Error("the node leaves although its peer may not have the last results")
+	}
+	if !leavesAfter(expect[*mobulav1.Vacancy](p).GetDrainRound()) {
 		t.Error("the node stays although its peer has confirmed the current pause")
 	}
 }

@@ -25,7 +25,6 @@ type driverRoutes struct {
 	loop     *eventLoop
 	jobs     *jobTable
 	follower *jobFollower
-	actors   *actorTable
 	peers    *peerLinks
 }
 
@@ -38,7 +37,7 @@ func (dr *driverRoutes) onLinkClosed(j *job, cause *mobulav1.ErrorValue) {
 	default:
 		dr.stopWorkOf(j, j.driverLink, cause)
 		dr.follower.follow(j)
-		if l := dr.dial(j); l != nil { // The reborrower expects that link to exist after this event.
+		if l := dr.dial(j); l != nil {
 			dr.loop.goBackground(func() { dr.reconnect(j, l) })
 		}
 	}
@@ -78,20 +77,19 @@ func (dr *driverRoutes) needsRoute(j *job) bool {
 	if l.replacesDriverLink { // No Hello has come over this link.
 		l.session.inheritLogs(j.driver)
 	}
-	j.replaceDriverLink(l)
+	j.reachDriverOver(l, l.session)
 	return false
 }
 
-// stopWorkOf stops the tasks and actors that the peer of a closed link owned on this node. Detached actors are not affected.
+// stopWorkOf stops the function tasks that the peer of a closed link owned on this node.
 func (dr *driverRoutes) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValue) {
-	actors := slices.DeleteFunc(dr.actors.ofJob(j), func(a *lifecycle.Actor) bool { return actorOf(a).creation.from.link != lost })
 	var tasks []*lifecycle.Task
 	for _, t := range slices.SortedFunc(slices.Values(j.unfinished(func(*scheduler.Class) bool { return true })), byID) {
 		if t.from.link == lost {
 			tasks = append(tasks, &t.Task)
 		}
 	}
-	dr.lifecycle.OwnerGone(actors, tasks, cause, dr.loop.now())
+	dr.lifecycle.OwnerGone(tasks, cause, dr.loop.now())
 	dr.loop.applyLifecycleEffects()
 }
 

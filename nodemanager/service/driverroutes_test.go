@@ -135,7 +135,7 @@ func TestWorkOfTheLostNodeStopsThoughTheJobGoesOn(t *testing.T) {
 	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
 		t.Errorf("the nested task is not cancelled: %v", got)
 	}
-	expect[*mobulav1.ActorGone](host)
+	host.silence() // The actor's owner is not known to be dead.
 	r.driver.goodbye()
 	r.third.quiescent()
 }

@@ -47,6 +47,7 @@ type durableActors struct {
 	jobs           *jobTable
 	actors         *actorTable
 	peers          *peerLinks
+	remote         *remoteObjects
 	spillback      *spillback
 	groups         *groupDirectory
 	ownerTransfers *ownerTransfers
@@ -122,8 +123,13 @@ func (da *durableActors) persistNow(a *actor) {
 // constructor returns, and would then miss the warning of persist. If the code must be stored in parts, checkSize makes the constructor wait
 // for storeCode.
 func (da *durableActors) checkSize(a *actor) {
+	if !da.actors.isDurable(a) || a.creation.forwardedHere() {
+		return
+	}
+	for _, o := range a.spec.refs[a.spec.args:] { // The spec has only those small values that are local by then.
+		da.remote.requestFromOwner(o)
+	}
 	switch {
-	case !da.actors.isDurable(a) || a.creation.forwardedHere():
 	case slices.ContainsFunc(a.spec.refs[:a.spec.args], isStored):
 		da.warnTooLarge(a)
 	case !isStored(a.tmpl.code) || a.creation.HasRun():

@@ -24,7 +24,7 @@ const (
 	storedSnapshotMax = 32 << 20
 	// snapshotPartBytes is the size of one part of an archive. Small parts do not delay other commands for long.
 	snapshotPartBytes = 256 << 10
-	// storedPartsMax limits the parts of all archives and code to half of the room for keys. Programs, specs and fences need the other half.
+	// storedPartsMax limits the parts of all archives and code to half of the room for keys. Programs and specs need the other half.
 	storedPartsMax = (128 << 20) / snapshotPartBytes
 	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new version may use them again.
 	collectDelay = 10 * time.Second

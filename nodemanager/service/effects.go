@@ -44,6 +44,10 @@ func (n *Node) objectEffect(e ownership.Effect) {
 				n.spillback.onArgReady(t, e.Object.Value())
 			}
 		}
+	case ownership.Released:
+		n.peering.onReleased(n.lenders, e.Object)
+	case ownership.HolderGone:
+		n.cluster.holderGone(e.Object)
 	case ownership.Freed:
 		n.objectFreed(e.Object)
 	default:
@@ -183,7 +187,7 @@ func (n *Node) controlEffect(e *mobulav1.Effect) {
 		case a.Incarnation() == k.EndActor.GetIncarnation():
 			n.actors.kill(a, &mobulav1.KillActor{NoRestart: true})
 		case n.cfg.Network != nil: // The record was behind. A final kill also applies to a later incarnation.
-			n.actors.killIfRecorded(a, nil)
+			n.actors.killIfRecorded(a)
 		}
 	case *mobulav1.Effect_EndJob:
 		if len(k.EndJob.GetJobId()) != 16 {

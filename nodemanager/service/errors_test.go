@@ -289,7 +289,6 @@ func TestWhatAJobLeavesBehindSaysWhetherItRan(t *testing.T) {
 var aboutNoWork = []string{
 	// These answer queries.
 	"queryServer.answer", "badRequest", "explainer.onQuery", "actorResolver.find", "queryServer.keyValue", "Node.onQuery", "refuse", "lister.stateCall",
-	"reborrower.answer",
 	// These say why something was stopped. The lifecycle package adds the execution for each call.
 	"taskTable.cancel", "Actor.errorOf", "actorTable.aliasTo", "placementGroups.stop",
 	// The callers of these add the execution.

@@ -30,6 +30,9 @@ func (n *Node) frames(s *session) error {
 func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error {
 	if s.link != nil {
 		defer n.remote.dropTemporaryHolds()
+		if kind != mobulav1.FrameKind_FRAME_KIND_NOTICE {
+			defer s.link.forgetOwners()
+		}
 		if done, err := n.cluster.frame(s, kind, payload); done {
 			return err
 		}
@@ -84,6 +87,9 @@ func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error 
 
 // linkFrame routes the frames that only nodes send to each other, and reports whether the frame was one of them.
 func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (bool, error) {
+	if s.job.isNodeJob() && (kind == mobulav1.FrameKind_FRAME_KIND_TEMPLATE || kind == mobulav1.FrameKind_FRAME_KIND_PUT) {
+		return true, &wire.ProtocolError{Reason: "work on a link that belongs to no job"}
+	}
 	switch kind {
 	case mobulav1.FrameKind_FRAME_KIND_RESULT:
 		return true, handle(s, payload, n.spillback.onResult)
@@ -100,6 +106,9 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 			if len(m.GetAlias()) > 0 {
 				return n.actors.onAlias(m.GetAlias())
 			}
+			if m.GetOwner() != nil {
+				return s.link.onOwnerNotice(m.GetOwner())
+			}
 			if m.GetDriverExited() {
 				n.follower.onDriverExited(s.job)
 			} else {
@@ -109,7 +118,7 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 		})
 	case mobulav1.FrameKind_FRAME_KIND_HOLD:
 		return true, handle(s, payload, func(s *session, m *mobulav1.Hold) error {
-			return cmp.Or(n.objects.onHold(s, m), n.actors.announceHeld(s, m))
+			return cmp.Or(n.objects.onHold(s, m), n.actors.announceHeld(s, m), n.lineageRecords.onHeld(m))
 		})
 	case mobulav1.FrameKind_FRAME_KIND_TEMPLATE:
 		return true, handle(s, payload, func(s *session, m *mobulav1.Template) error {
@@ -211,13 +220,15 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	case *mobulav1.Query_OfferCode:
 		n.shipper.onQuery(s, q, r)
 		return nil
-	case *mobulav1.Query_Reborrow:
-		if s.link == nil {
-			r.Error = badRequest("only a node sends the query Reborrow")
-			break
+	case *mobulav1.Query_RenewHolds, *mobulav1.Query_LinkClosed, *mobulav1.Query_ReattachActor:
+		switch {
+		case s.link == nil:
+			r.Error = badRequest("only a node sends queries about holds")
+		case q.GetReattachActor() != nil:
+			n.cluster.reattach(s, q.GetReattachActor(), r)
+		default:
+			n.peering.answerHolds(n.renewer, s, q, r)
 		}
-		n.queries.answerLater(s, q, r, func(context.Context) error { n.peering.answerReborrow(n.reborrower, s, k.Reborrow, r); return nil })
-		return nil
 	case *mobulav1.Query_ServedModule:
 		n.queries.answerLater(s, q, r, func(context.Context) error { r.Error = n.jobs.putSchema(s.job, k.ServedModule); return nil })
 		return nil

@@ -16,7 +16,8 @@ import (
 
 // control is a fake control plane. It keeps actor names, keys and the commands in their order.
 type control struct {
-	mobulav1.ControlPlaneServiceClient // calls that the node does not make panic
+	dead                               bool // the node was declared dead, so it can no longer change lineage
+	mobulav1.ControlPlaneServiceClient      // calls that the node does not make panic
 	effects                            chan *mobulav1.Effect
 	others                             []id.Node          // nodes that have free capacity
 	alone                              map[string]id.Node // the only node that has each of these resources
@@ -103,6 +104,9 @@ func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 		return result
 	}
 	ok := &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_OK}
+	if c.dead && (command.GetPutLineage() != nil || command.GetDeleteLineage() != nil || command.GetInheritActor() != nil) {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ENDED}
+	}
 	switch k := command.GetKind().(type) {
 	case *mobulav1.Command_CreateActor:
 		return c.createActor(k.CreateActor, ok)
@@ -118,7 +122,7 @@ func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 			}
 		}
 	case *mobulav1.Command_InheritActor:
-		ok.Incarnation = 2
+		return c.inheritActor(k.InheritActor, ok)
 	case *mobulav1.Command_PutLineage:
 		for _, r := range k.PutLineage.GetRecords() {
 			c.lineage.LoadOrStore(string(r.GetTaskId()), r)
@@ -153,6 +157,32 @@ func (c *control) createActor(m *mobulav1.CreateActor, ok *mobulav1.CommandResul
 		c.names[name] = a
 	}
 	c.actors[string(m.GetActorId())] = a
+	return ok
+}
+
+// lostActors has the records of the actors that a test has lost with their nodes. All nodes share it, and ids are unique.
+var lostActors sync.Map
+
+// loseActor records that a restartable actor has died with a node.
+func loseActor(aid id.Actor, with *world) {
+	lostActors.Store(aid, &mobulav1.ActorRecord{
+		ActorId: aid[:], Status: mobulav1.ActorStatus_ACTOR_STATUS_DEAD, MaxRestarts: 1, Node: with.n.nodeRef(), Home: with.n.nodeRef(),
+		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST},
+	})
+}
+
+func lostActor(aid []byte) *mobulav1.ActorRecord {
+	found, _ := lostActors.Load(id.Actor(aid))
+	r, _ := found.(*mobulav1.ActorRecord)
+	return r
+}
+
+func (*control) inheritActor(m *mobulav1.InheritActor, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
+	ok.Incarnation = 2
+	next := &mobulav1.ActorRecord{ActorId: m.GetActorId(), Status: mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING, Node: m.GetNode(), Home: m.GetNode(), Incarnation: 2}
+	if r := lostActor(m.GetActorId()); r != nil && (!isLost(r) || !lostActors.CompareAndSwap(id.Actor(m.GetActorId()), r, next)) {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_CONFLICT}
+	}
 	return ok
 }
 
@@ -198,6 +228,9 @@ func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest,
 		}
 		if job := c.jobs.get(k.GetId()); k.GetTable() == mobulav1.Table_TABLE_JOBS && job != nil {
 			record.Kind = &mobulav1.Record_Job{Job: job}
+		}
+		if k.GetTable() == mobulav1.Table_TABLE_ACTORS && lostActor(k.GetId()) != nil {
+			record.Kind = &mobulav1.Record_Actor{Actor: lostActor(k.GetId())}
 		}
 		found, _ := c.lineage.Load(string(k.GetId()))
 		if r, ok := found.(*mobulav1.LineageRecord); ok {
@@ -290,7 +323,8 @@ func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	select {
 	case node := <-s.c.deaths:
 		record := &mobulav1.NodeRecord{Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Status: mobulav1.NodeStatus_NODE_STATUS_DEAD, Cause: &mobulav1.Cause{Message: "silence"}}
-		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{{Record: &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: record}}}}}, nil
+		event := &mobulav1.RecordEvent{Key: &mobulav1.RecordKey{Id: node[:]}, Record: &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: record}}}
+		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}, Synced: true}, nil
 	case <-s.ctx.Done():
 		return nil, errors.New("the stream has ended")
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
@@ -73,6 +74,7 @@ func patient(l *limits) {
 	l.waitCheck = never
 	l.claim, l.answer, l.peer, l.refusal = waitTimeout, waitTimeout, waitTimeout, refusalLifetimeMax
 	l.cancel, l.interrupt, l.barrier, l.transfer, l.reserve, l.spread = never, never, never, never, never, never
+	l.settle = 0 // These nodes send no heartbeats.
 }
 
 // withLimits changes some limits of a patient node.
@@ -96,6 +98,42 @@ func (w *world) close() {
 		w.t.Error(err)
 	}
 	w.procs.wait()
+	w.declareDead()
+}
+
+// declareDead tells the other nodes of the fake network that this node is dead.
+func (w *world) declareDead() {
+	w.control.locked(func() { w.control.dead = true })
+	for _, other := range w.otherNodes() {
+		learnOfDeath(other, w.n)
+	}
+}
+
+func (w *world) otherNodes() (others []*Node) {
+	if network, ok := w.n.cfg.Network.(interface{ members() map[id.Node]*Node }); ok {
+		for _, n := range network.members() {
+			if n != nil && n != w.n {
+				others = append(others, n)
+			}
+		}
+	}
+	return others
+}
+
+func (e *fakeNetwork) members() map[id.Node]*Node { return e.nodes }
+
+func learnOfDeath(n, dead *Node) {
+	r := &mobulav1.NodeRecord{Ref: dead.nodeRef(), Status: mobulav1.NodeStatus_NODE_STATUS_DEAD}
+	n.loop.locked(func() { n.peers.onNodeRecord(r) })
+}
+
+// lose cuts a node off for good. The other nodes consider it dead, and it considers them dead.
+func (w *world) lose() {
+	w.declareDead()
+	w.cut()
+	for _, other := range w.otherNodes() {
+		learnOfDeath(w.n, other)
+	}
 }
 
 // locked calls f under the node's lock, as an event.

@@ -43,7 +43,7 @@ func TestALostResultOfACallThatIsNotReconstructedSaysWhy(t *testing.T) {
 				c.before(d, actor)
 				d.silence()
 			}
-			there.cut()
+			there.lose()
 			here.alone()
 			d.get(calls[0].object(0))
 			r := expect[*mobulav1.Result](d)
@@ -99,7 +99,7 @@ func TestWorkThatIsLostDuringADrainSaysSo(t *testing.T) {
 	called := d.submit(d.template(aMethod), on(actor))
 	d.silence()
 	here.locked(func(n *Node) { linkBehind(n.actors.get(actor.id).Executor()).draining = true }) // A real notice would start to pull the results.
-	there.cut()
+	there.lose()
 	if e := d.failure(called, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED); !strings.HasPrefix(e.GetHint(), errorreason.FinishDrain+"; set max_restarts") {
 		t.Errorf("the call fails with %v", e)
 	}

@@ -109,13 +109,13 @@ type jobSpillback struct {
 	cycles     jobCycles
 	reconnects bool // the driver reconnects, so the job may open links to draining nodes
 	onlyCalls  bool // the job has come to this node only to call actors
+	nodeLinks  bool // see job.isNodeJob
 }
 
 // jobLineage is what a job keeps in order to reconstruct lost objects.
 type jobLineage struct {
 	reconstruction.Job
-	records ownertransfer.Records // empty on the driver's node
-	direct  *link                 // the link to the driver's node over which refs were last sent, if that was not the driver link
+	records ownertransfer.Records
 }
 
 // String names the job for people.
@@ -240,26 +240,6 @@ func (j *job) useRemoteProgram(executable *os.File) {
 func (j *job) reachDriverOver(l *link, s *session) {
 	if j.driverLink = l; !j.Driverless() {
 		j.driver = s
-	}
-}
-
-// replaceDriverLink makes an open link to the driver's node the driver link.
-func (j *job) replaceDriverLink(l *link) {
-	j.changeNewOwner(l.node)
-	j.reachDriverOver(l, l.session)
-	j.lineage.direct = nil
-}
-
-// sendRefsDirectly notes that refs are sent to the driver's node over l.
-func (j *job) sendRefsDirectly(l *link) {
-	j.changeNewOwner(l.node)
-	j.lineage.direct = l
-}
-
-// changeNewOwner marks the lineage records as unwritten if they were written for a different new owner.
-func (j *job) changeNewOwner(node id.Node) {
-	if j.newOwnerLink().node != node {
-		j.lineage.records.MarkUnwritten()
 	}
 }
 

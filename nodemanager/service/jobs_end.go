@@ -105,9 +105,3 @@ func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
 	}
 	return m
 }
-
-// presumedDead reports whether the node that would take over a remote job's objects considers this node lost, or soon will.
-func (jt *jobTable) presumedDead(j *job) bool {
-	s := j.newOwnerLink().session
-	return jt.loop.closing() || s == nil || jt.loop.session(s.id) != s
-}

@@ -3,11 +3,9 @@ package service
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
@@ -47,45 +45,6 @@ func keysOf(ctx context.Context, sh *shared, namespace string, values bool) ([]*
 		}
 		if req.PageToken = page.GetNextPageToken(); len(req.PageToken) == 0 {
 			return keys, nil
-		}
-	}
-}
-
-// watchKeys calls changed for each key of a namespace that has the prefix, and then for each change of such a key. The record is nil if the key
-// was deleted. A change may be reported twice. watchKeys returns when the node closes.
-func watchKeys(sh *shared, namespace, prefix string, changed func(name string, key *mobulav1.KeyRecord)) {
-	known := make(map[string]bool)
-	for retry := backoff.New(recordRetry, recordRetryMax); ; {
-		ctx, cancel := context.WithCancel(sh.ctx)
-		stream, err := sh.cfg.ControlPlane.WatchRecords(ctx, &mobulav1.WatchRecordsRequest{
-			Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: namespace, Name: prefix}, IncludeExisting: true,
-		})
-		unconfirmed := maps.Clone(known) // These keys may have been deleted while no watch was open.
-		for err == nil {
-			var m *mobulav1.WatchRecordsResponse
-			if m, err = stream.Recv(); err != nil || m.GetCut() {
-				break
-			}
-			retry.Reset()
-			for _, e := range m.GetEvents() {
-				name, key := e.GetKey().GetName(), e.GetRecord().GetKey()
-				delete(unconfirmed, name)
-				if known[name] = true; key == nil {
-					delete(known, name)
-				}
-				changed(name, key)
-			}
-			if m.GetSynced() {
-				for name := range unconfirmed {
-					delete(known, name)
-					changed(name, nil)
-				}
-				clear(unconfirmed)
-			}
-		}
-		cancel()
-		if !retry.Wait(sh.ctx) {
-			return
 		}
 	}
 }

@@ -2,7 +2,6 @@ package service
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -32,14 +31,21 @@ func (n *Node) Leftovers() string {
 			groups++
 		}
 	}
+	sessions := 0
+	for _, s := range n.loop.allSessions() {
+		if !s.job.isNodeJob() {
+			sessions++
+		}
+	}
 	store := n.store.Stats()
 	for _, c := range []struct {
 		what  string
 		count int
 	}{
-		{"objects", n.dir.Len()}, {"sessions", len(maps.Collect(n.loop.allSessions()))}, {"jobs", len(slices.Collect(n.jobs.values()))}, {"actors", len(n.actors.sortedIDs())},
+		{"objects", n.dir.Len()}, {"sessions", sessions}, {"jobs", len(slices.Collect(n.jobs.values()))}, {"actors", len(n.actors.sortedIDs())},
 		{"workers", len(n.workers.sortedIDs())}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
-		{"tracked values and downloads", n.locations.leftovers()}, {"holds at lenders", n.remote.leftovers()},
+		{"tracked values and downloads", n.locations.leftovers()}, {"holds at lenders", n.lenders.leftovers()},
+		{"closed links with holds", n.keeper.leftovers()}, {"renewals", n.renewer.leftovers()},
 		{"placement groups", groups}, {"routes", n.router.leftovers()}, {"kept specs", n.specs.leftovers()},
 	} {
 		if c.count != 0 {
@@ -57,5 +63,3 @@ func (n *Node) Leftovers() string {
 }
 
 func (lt *locationTracker) leftovers() int { return len(lt.byID) + len(lt.downloads) }
-
-func (ro *remoteObjects) leftovers() int { return len(ro.lenders) }

@@ -1,12 +1,13 @@
 package service
 
 import (
-	"cmp"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
@@ -17,57 +18,83 @@ import (
 // or code, may be as large as any inline value.
 const lineageValueMax = 4 << 10
 
-// lineageRecords lets the objects of a remote job survive this node. This node owns the objects that the job's tasks submit or put here.
-// Before refs to them go towards the driver's node, their lineage records go to the control plane. If this node is lost, the node that
-// has received the refs replays the records (see ownerTransfers).
+// handleValueMax is the size of the largest value that the handle of an actor can have.
+const handleValueMax = 16
+
+// lineageRecords lets objects survive this node, which owns what its tasks submit or put. When a peer holds such an object, its lineage record
+// goes to the control plane in the background. If this node is lost, one of the holders replays the record (see ownerTransfers).
 //
 // Invariants:
-//   - An object gets a record only if every object of this node that the record refers to has one.
+//   - A task gets a record only if every value of this node that it refers to has one.
 //   - A task that has failed, was cancelled or has no retries left has no record of its spec, so it never runs again.
 //   - The records of a job count against the job's lineage budget.
 //
 // Recording is best effort: refs are also sent if their objects have no record. load and fetch run without the lock.
 type lineageRecords struct {
 	*shared
+	loop     *eventLoop
 	overflow *overflowStore
 	recorder *recorder.Recorder
 	jobs     *jobTable
+	remote   *remoteObjects
 	barrier  *commitBarrier
 }
 
-// persist writes the records of those refs that this node owns, if the peer of l would be their new owner. If any record is new, later
-// frames on l wait until the control plane has committed it.
+// persist writes the records of the refs in a result that goes towards the driver's node. If any record is new, later frames on l wait until the
+// control plane has committed it.
 func (lr *lineageRecords) persist(l *link, refs []*ownership.Object) {
-	j := l.job
-	if j.driverLink == nil {
+	if j := l.job; j.driverLink == nil || l != j.driverLink && l.node != j.driverNode.node {
 		return
-	}
-	if l != j.newOwnerLink() {
-		if l.node != j.driverNode.node {
-			return
-		}
-		j.sendRefsDirectly(l)
 	}
 	written := false
 	for _, o := range refs {
-		if !ownedHere(j, o) {
-			continue
-		}
-		if r := lr.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax); r != nil && j.lineage.records.Write(recordStore{lr, j}, r) {
-			written = true
-		}
+		written = lr.write(o) || written
 	}
 	if written {
 		lr.barrier.hold(l.session)
 	}
 }
 
-// newOwnerLink returns the link to the node for which a remote job's records are written. That is the driver link, which may lead to an
-// intermediate node, until this node sends refs straight to the driver's node.
-func (j *job) newOwnerLink() *link { return cmp.Or(j.lineage.direct, j.driverLink) }
+// onHeld writes the records of the objects whose refs a peer keeps.
+func (lr *lineageRecords) onHeld(m *mobulav1.Hold) error {
+	ids, err := id.Objects(m.GetObjectIds())
+	if err != nil {
+		return &wire.ProtocolError{Reason: err.Error()}
+	}
+	for oid := range ids {
+		if o := lr.dir.Lookup(oid); o != nil && !m.GetReads() {
+			lr.write(o)
+		}
+	}
+	return nil
+}
+
+// write writes the record of an object that this node owns, or of an actor that it runs. It reports whether the record is new.
+func (lr *lineageRecords) write(o *ownership.Object) bool {
+	j, t := jobOf(o), taskOfObject(o)
+	if j == nil || j.Ended() || !ownedHere(j, o) && !isHandleOfLocal(o) || !j.mayOutliveNode(t) {
+		return false
+	}
+	r := lr.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
+	return r != nil && j.lineage.records.Write(recordStore{lr, j}, r)
+}
+
+// mayOutliveNode reports whether a job may need the result of a task, or a put if t is nil, after the loss of this node.
+func (j *job) mayOutliveNode(t *task) bool {
+	return j.driverLink != nil || j.Driverless() || t != nil && t.OutlivesDriver
+}
+
+// isHeldByPeer reports whether another node holds an object.
+func (lr *lineageRecords) isHeldByPeer(o *ownership.Object) bool {
+	holders, _ := o.Holders()
+	return slices.ContainsFunc(holders, func(number ownership.Session) bool {
+		s := lr.loop.session(number)
+		return s != nil && s.link != nil
+	})
+}
 
 // taskFinished creates the records of a task's large results while the task still has its spec. It revokes the records of results that
-// are errors, because a task that has failed or was cancelled must not run again.
+// are errors, because a task that has failed or was cancelled must not run again. A small result that a peer holds replaces the spec.
 func (lr *lineageRecords) taskFinished(t *task) { lr.peering.recordTask(lr, t) }
 
 func (lr *lineageRecords) recordTask(t *task) {
@@ -78,6 +105,11 @@ func (lr *lineageRecords) recordTask(t *task) {
 			lr.revoke(t.tmpl.job, o.ID)
 		case v.Size > lineageValueMax:
 			lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax)
+		case !isHandleOfLocal(o) && lr.isHeldByPeer(o):
+			if r := t.tmpl.job.lineage.records.Get(o.ID); r != nil && r.Replaceable() {
+				lr.revoke(t.tmpl.job, o.ID)
+			}
+			lr.write(o)
 		}
 	}
 }
@@ -122,12 +154,13 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 	t, _ := o.Producer.(*task)
 	switch v := o.Value(); {
 	case t != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		// A detached actor gets no record, because it may outlive the driver link. An actor with a checkpoint gets none, because the new
+		// A detached actor gets no record, because durableActors stores its spec. An actor with a checkpoint gets none, because the new
 		// owner would not have the checkpoint.
-		if a := t.actor(); a != nil && !t.forwardedHere() && a.State() != lifecycle.Dead && a.MayRestart() && !a.detached() && a.checkpoint.saved == nil {
+		if a := t.actor(); a != nil && a.State() != lifecycle.Dead && a.MayRestart() && !a.detached() && a.checkpoint.saved == nil {
 			r = lr.addTaskRecord(o.ID, t.tmpl, withLifetime(a.spec.raw, t), a.spec.refs, depth)
 			a.lineage.recordAttempted(r)
 		}
+	case isBorrowed(o) && mayBeHandle(o) && v.Size <= handleValueMax: // A handle needs a hold, and not just its value.
 	case v != nil && !v.Stored && v.Size <= valueMax && !lr.overflow.onDisk(v):
 		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: lr.overflow.encoded(o)}, nil, v.Refs, depth)
 	case t != nil && t.repeatable():
@@ -146,7 +179,7 @@ func withLifetime(spec []byte, t *task) []byte {
 
 // addTaskRecord creates the record of a task's result or an actor's handle, and the record of the template if there is none.
 func (lr *lineageRecords) addTaskRecord(oid id.Object, t *template, spec []byte, refs []*ownership.Object, depth int) *ownertransfer.Record {
-	j, templateID := t.job, ownertransfer.TemplateID(t.key)
+	j, templateID := t.job, ownertransfer.TemplateID(t.job.id, t.key)
 	templateRecord := j.lineage.records.Get(templateID)
 	if templateRecord == nil {
 		var code []*ownership.Object
@@ -160,20 +193,24 @@ func (lr *lineageRecords) addTaskRecord(oid id.Object, t *template, spec []byte,
 		}
 		defer lr.release(j, templateID)
 	}
-	return lr.addRecord(j, oid, &mobulav1.Will{Submit: spec, Needs: templateID[:]}, []*ownertransfer.Record{templateRecord}, refs, depth)
+	return lr.addRecord(j, oid, &mobulav1.Will{Submit: spec, Needs: templateID[:], JobId: j.id[:]}, []*ownertransfer.Record{templateRecord}, refs, depth)
 }
 
-// addRecord creates a record that depends on needs, and the records of the objects that it refers to. It returns nil if one of those
-// objects would be lost with this node, or if the record exceeds a limit.
+// addRecord creates a record that depends on needs, and the records of the objects that it refers to. It names the owners of those that other
+// nodes own. It returns nil if the record exceeds a limit, or if a task would lack an object that is lost with this node.
 func (lr *lineageRecords) addRecord(j *job, oid id.Object, m *mobulav1.Will, needs []*ownertransfer.Record, refs []*ownership.Object, depth int) *ownertransfer.Record {
+	var owners objectGroups
 	for _, o := range refs {
 		m.Needs = append(m.Needs, o.ID[:]...)
 		if r := lr.recordOf(j, o, inlineMax, depth-1); r != nil {
 			needs = append(needs, r)
-		} else if depth == 1 || ownedHere(j, o) || o.Value() != nil && !o.Value().Stored && len(o.Value().Refs) > 0 {
-			return nil // Any other object needs no record, because the new owner may have the original.
+		} else if owner := lr.remote.ownerElsewhere(o); owner.Known() {
+			owners.add(owner, o.ID)
+		} else if depth == 1 || ownedHere(j, o) && len(m.GetValue()) == 0 && !isHandleOfLocal(o) {
+			return nil
 		}
 	}
+	m.Owners = owners.messages
 	before := j.lineage.records.Bytes()
 	r := j.lineage.records.Add(oid, m, needs, func(cost int) bool { return j.lineage.HasRoom(cost, j.MaxBytes) })
 	j.lineage.ChargeRecord(j.lineage.records.Bytes() - before)

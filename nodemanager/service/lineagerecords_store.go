@@ -6,9 +6,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
 
-// recordStore is the ownertransfer.Store of one remote job. It keeps the records in the control plane's lineage table.
+// recordStore is the ownertransfer.Store of one job. It keeps the records in the control plane's lineage table.
 type recordStore struct {
 	records *lineageRecords
 	job     *job
@@ -22,36 +23,69 @@ func (s recordStore) Put(oid id.Object, encoded []byte) { s.records.queuePut(s.j
 
 // Delete implements ownertransfer.Store.
 func (s recordStore) Delete(oid id.Object, encoded []byte) {
-	s.records.queueDelete(s.job, oid, encoded)
+	s.records.queueDelete(oid, encoded)
 }
 
 func (lr *lineageRecords) storeAvailable() bool { return lr.recorder.Available() }
 
-// key names the records that this node writes for their new owner.
-func (lr *lineageRecords) key(j *job) ownertransfer.Key {
-	return ownertransfer.Key{Job: j.id, Owner: lr.id, NewOwner: j.newOwnerLink().node}
-}
+// key names the records of this node.
+func (lr *lineageRecords) key() ownertransfer.Key { return ownertransfer.Key{Owner: lr.id} }
 
-// queuePut queues the pieces of a record for the control plane. It adds them to the last queued command if that has room.
+// queuePut queues the pieces of a record for the control plane.
 func (lr *lineageRecords) queuePut(j *job, oid id.Object, encoded []byte) {
-	lr.jobs.recordRemoteStart(j)
-	for key, piece := range lr.key(j).Pieces(oid, encoded) {
-		c := lr.recorder.Last().GetPutLineage()
-		if c == nil || len(c.Records) == ownertransfer.BatchPieces || id.Job(c.Records[0].GetJobId()) != j.id {
-			c = new(mobulav1.PutLineage)
-			lr.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: c}}, nil)
-		}
-		c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: key, JobId: j.id[:], Spec: piece})
+	for key, piece := range lr.key().Pieces(oid, encoded) {
+		lr.queueEntry(j, key, piece)
 	}
 }
 
-// queueDelete queues the deletion of a record. If the new owner may consider this node dead, the record stays until the job ends. In that
-// case this node frees all of the job's objects, just when the new owner is about to read their records.
-func (lr *lineageRecords) queueDelete(j *job, oid id.Object, encoded []byte) {
-	if lr.jobs.presumedDead(j) {
+// queueEntry queues one entry of the lineage table. It adds the entry to the last queued command if that has room.
+func (lr *lineageRecords) queueEntry(j *job, key, value []byte) {
+	lr.jobs.recordRemoteStart(j)
+	c := lr.recorder.Last().GetPutLineage()
+	if c == nil || len(c.Records) == ownertransfer.BatchPieces || id.Job(c.Records[0].GetJobId()) != j.id {
+		c = new(mobulav1.PutLineage)
+		lr.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: c}}, nil)
+	}
+	c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: key, JobId: j.id[:], Spec: value})
+}
+
+// claim asks to become the owner of an object of a lost node. The claim lasts as long as job j.
+func (lr *lineageRecords) claim(j *job, lost id.Node, oid id.Object) {
+	self := peerref.Ref{Node: lr.id, Address: lr.cfg.NetworkAddress, Epoch: lr.cfg.Epoch}
+	lr.queueEntry(j, ownertransfer.Key{Owner: lost}.Claim(oid), mustEncode(self.Encode()))
+}
+
+// winners returns the new owners of some objects of a lost node, once this node's claims are committed. A claim for an object comes before one
+// for its task. The caller must not hold the lock.
+func (lr *lineageRecords) winners(ctx context.Context, lost id.Node, objects []id.Object) (map[id.Object]peerref.Ref, error) {
+	var keys [][]byte
+	var of []id.Object
+	for _, oid := range objects {
+		if oid.Index() != 0 {
+			keys, of = append(keys, ownertransfer.Key{Owner: lost}.Claim(oid.Task().Object(0))), append(of, oid)
+		}
+		keys, of = append(keys, ownertransfer.Key{Owner: lost}.Claim(oid)), append(of, oid)
+	}
+	if err := lr.recorder.Flush(ctx); err != nil {
+		return nil, err
+	}
+	entries, err := lr.fetch(ctx, keys)
+	winners := make(map[id.Object]peerref.Ref)
+	for i, entry := range entries {
+		if m := new(mobulav1.PeerAddress); len(entry) > 0 && m.UnmarshalVT(entry) == nil {
+			winners[of[i]] = peerref.Decode(m)
+		}
+	}
+	return winners, err
+}
+
+// queueDelete queues the deletion of a record. If this node is closing, the record stays until the job ends, because other nodes are
+// about to read it.
+func (lr *lineageRecords) queueDelete(oid id.Object, encoded []byte) {
+	if lr.loop.closing() {
 		return
 	}
-	for key := range lr.key(j).Pieces(oid, encoded) {
+	for key := range lr.key().Pieces(oid, encoded) {
 		c := lr.recorder.Last().GetDeleteLineage()
 		if c == nil || len(c.TaskIds) == ownertransfer.BatchPieces*id.TaskSize {
 			c = new(mobulav1.DeleteLineage)

@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
@@ -48,18 +49,18 @@ type link struct {
 	closed  chan struct{} // closed by the event that handles the end of an open link
 
 	draining, quiet    bool // the peer is draining; the peer has confirmed that it sends no more work to this draining node
-	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
 	toDriver           bool // the peer is the driver's node
 	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
 	forCalls           bool // this node opens the link for calls or queries
 	bringsCalls        bool // the peer has opened the link for calls
 	queries            sentQueries
-	roundTrip          scheduler.RoundTrip // measured with the requests for capacity reports
+	owners             map[id.Object]peerref.Ref // the owners of refs in the peer's next frame
+	roundTrip          scheduler.RoundTrip       // measured with the requests for capacity reports
 
-	id          []byte     // chosen by the node that opened the link
-	saidGoodbye bool       // the peer has closed the link on purpose
-	peerDead    bool       // the link was closed because the peer was declared dead
-	fence       *linkFence // set once this node has fenced the closed link
+	id          []byte // chosen by the node that opened the link
+	saidGoodbye bool   // the peer has closed the link on purpose
+	jobEnded    bool   // it has done so because the job has ended there
+	peerDead    bool   // the link was closed because the peer was declared dead
 }
 
 func newLink(node id.Node, j *job) *link {
@@ -69,7 +70,7 @@ func newLink(node id.Node, j *job) *link {
 	}
 }
 
-// prepareDial prepares a link that this node opens, and gives it the id by which it can be fenced. hint is as for init.
+// prepareDial prepares a link that this node opens, and gives it its id. hint is as for init.
 func (l *link) prepareDial(address string, hint uint32) {
 	l.address, l.id = address, make([]byte, linkIDSize)
 	_, _ = rand.Read(l.id) // Read never returns an error.
@@ -101,9 +102,6 @@ func (l *link) onClosed() {
 	l.session = nil
 	close(l.closed)
 }
-
-// noteBorrowedRef notes that the peer has sent a ref to an object that this node does not own.
-func (l *link) noteBorrowedRef() { l.gaveRefs = true }
 
 // name identifies the peer in messages.
 func (l *link) name() string { return fmt.Sprintf("node %v", l.node) }

@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/location"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
@@ -137,6 +138,16 @@ func (lt *locationTracker) linkClosed(l *link) {
 	for _, t := range lt.byID {
 		t.state.LinkClosed(l)
 	}
+}
+
+// copiesOf returns the peers that have reported a copy of an object's value.
+func (lt *locationTracker) copiesOf(o *ownership.Object) (peers []peerref.Ref) {
+	if t := lt.byID[o.ID]; t != nil && t.value == o.Value() {
+		for _, p := range t.state.Copies() {
+			peers = append(peers, linkOf(p).ref())
+		}
+	}
+	return peers
 }
 
 // replaceUpstream asks another node to keep its copy of a value whose upstream's link has closed. It returns false if there is no copy.

@@ -332,7 +332,7 @@ func TestACopyReplacesALostPrimaryCopy(t *testing.T) {
 			} else {
 				c.awaitCopy(first)
 			}
-			c.members[0].cut()
+			c.members[0].lose()
 			c.members[0].quiescent()
 			c.read(2, made).started().finish()
 			if !cached {
@@ -495,7 +495,7 @@ func TestAReconstructionKeepsTheResultsThatItsNodeAlreadyHas(t *testing.T) {
 	c.members[0].procs.mu.Lock()
 	c.members[0].procs.refuse = errors.New("the node is lost")
 	c.members[0].procs.mu.Unlock()
-	c.members[0].cut()
+	c.members[0].lose()
 	e = first.worker.executes(made)
 	c.read(2, made).started().finish() // The copy serves readers while the task runs again on its node.
 	first.worker.done(e, "another value", "again")

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/deaths"
 )
 
 // Membership is the part of a node that its heartbeats and its lease concern. Its methods may be called from any goroutine, without the lock.
@@ -14,6 +15,7 @@ type Membership struct {
 	workers *workerTable
 	drainer *drainer
 	cycles  *cycleFinder
+	settler *deathSettler
 }
 
 // Load returns what a heartbeat reports: the node's free resources, and how many tasks wait for resources or for a worker.
@@ -23,8 +25,20 @@ func (m Membership) Load() (free []*mobulav1.Quantity, queued uint32) {
 	return m.status.load()
 }
 
-// Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, and after a placement group
-// has reserved or released resources here. The control plane sets capacity aside for a group until it gets the node's next heartbeat.
+// Deaths returns what a heartbeat reports about deaths: after which of them the node has renewed its holds, and whether it wants to know if
+// all other nodes have done so too.
+func (m Membership) Deaths() (handled deaths.Digest, awaitsSettlement bool) {
+	m.loop.locked(func() { handled, awaitsSettlement = m.settler.report() })
+	return handled, awaitsSettlement
+}
+
+// DeathsSettled reports that all live nodes have handled some deaths.
+func (m Membership) DeathsSettled(settled deaths.Digest) {
+	m.loop.locked(func() { m.settler.onSettled(settled) })
+}
+
+// Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, while deaths are being settled, and
+// after a placement group has reserved or released resources here. The control plane sets capacity aside for a group until it gets the node's next heartbeat.
 func (m Membership) Reserved() <-chan struct{} { return m.status.heartbeatSignal() }
 
 // RenewLease grants or renews the lease of the node and its workers, unless it is over. When it expires after d, the workers are killed even

@@ -350,6 +350,9 @@ func (m *model) wrongWhenQuiet(b bounds) string {
 				if x.held {
 					reached[x.owner] |= 1 << o
 				}
+				if x.lender > 0 {
+					reached[x.lender-1] |= 1 << o
+				}
 			}
 		}
 		changed = before != reached

@@ -246,7 +246,7 @@ func (m *model) seen(node uint8) string {
 	var b strings.Builder
 	for i := range m.made {
 		if o := m.objects[node][i]; o.live {
-			fmt.Fprintf(&b, sight, i, o.borrowed, o.known, o.held, o.client, o.peers[1-node])
+			fmt.Fprintf(&b, sight, i, o.borrowed, o.known, o.held || o.lender > 0, o.client, o.peers[1-node])
 		}
 	}
 	return b.String()
@@ -262,7 +262,7 @@ func (p *stage) seen(w *world) string {
 				continue
 			}
 			_, isBorrowed := o.Producer.(*borrowedObject)
-			held, client, peer := n.remote.byID[oid] != nil && n.remote.byID[oid].held, 0, 0
+			held, client, peer := n.remote.byID[oid] != nil && n.remote.byID[oid].held || n.lenders.linkOf(o) != nil, 0, 0
 			for _, s := range n.loop.sessions {
 				if s.link != nil {
 					peer += o.HeldBy(s.id)

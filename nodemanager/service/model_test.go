@@ -56,11 +56,14 @@ type modelObject struct {
 	refs     objects
 	client   uint8 // holds of the node's client
 	peers    [modelNodes]uint8
+	lender   uint8 // one more than the node at which there is a separate lasting hold, or 0
+	runsFor  uint8 // one more than the node that has forwarded the object's task to this node, or 0
 	asked    nodes // that will be told the outcome, this one for its client
 
 	// These fields describe the object's owner. They outlive the object until all frames of the same read are handled.
 	tracked bool
 	held    bool
+	lasting bool
 	owner   uint8
 }
 
@@ -102,6 +105,7 @@ const (
 	holdFrame
 	releaseFrame
 	getFrame
+	lenderLetter // only a letter: it becomes a releaseFrame for a lender
 )
 
 func (s objects) String() string {
@@ -232,14 +236,34 @@ func (t *turn) drop() {
 		again = false
 		for i := range t.made {
 			x := t.at(i)
-			if !x.live || t.needed(i) {
+			lender := x.lender
+			switch {
+			case !x.live:
 				continue
+			case !t.needed(i):
+				*x = modelObject{tracked: x.tracked, held: x.held, lasting: x.lasting, owner: x.owner}
+				t.later = append(t.later, letter{frame: frame{kind: releaseFrame, id: i}})
+				again = true
+			case lender > 0 && t.onlyOwnerHolds(i):
+				x.lender = 0
 			}
-			*x = modelObject{tracked: x.tracked, held: x.held, owner: x.owner}
-			t.later = append(t.later, letter{frame: frame{kind: releaseFrame, id: i}})
-			again = true
+			if x.lender != lender {
+				t.later = append(t.later, letter{frame{kind: lenderLetter, id: i}, lender - 1})
+			}
 		}
 	}
+}
+
+// onlyOwnerHolds models remoteObjects.onReleased.
+func (t *turn) onlyOwnerHolds(o uint8) bool {
+	x := t.at(o)
+	if x.runsFor == 0 {
+		return false
+	}
+	holds := x.peers[x.runsFor-1]
+	x.peers[x.runsFor-1] = 0
+	defer func() { x.peers[x.runsFor-1] = holds }()
+	return !t.needed(o)
 }
 
 // end sends the turn's messages in the order in which they arose.
@@ -249,6 +273,8 @@ func (t *turn) end() {
 		l := t.later[0]
 		t.later = t.later[1:]
 		switch {
+		case l.kind == lenderLetter:
+			t.send(l.to, frame{kind: releaseFrame, id: l.id})
 		case l.kind != releaseFrame:
 			t.send(l.to, l.frame)
 		case !t.at(l.id).live || t.flaw == confusesFreed: // else it has come again
@@ -275,7 +301,7 @@ func (t *turn) release(o uint8) {
 	if x.held && t.flaw != neverReleases {
 		t.send(x.owner, frame{kind: releaseFrame, id: o})
 	}
-	x.tracked, x.held, x.owner = false, false, 0
+	x.tracked, x.held, x.lasting, x.owner = false, false, false, 0
 }
 
 // find is what a node does with a ref that another one sends.
@@ -285,6 +311,9 @@ func (t *turn) find(from, o uint8, lent bool) {
 		if t.flaw == holdsTwice && x.tracked {
 			t.send(x.owner, frame{kind: holdFrame, id: o})
 		}
+		if !lent {
+			t.holdIfKept(from, o)
+		}
 		return
 	}
 	if t.flaw == confusesFreed {
@@ -293,9 +322,27 @@ func (t *turn) find(from, o uint8, lent bool) {
 	if !x.held {
 		x.owner = from
 	}
-	x.live, x.borrowed, x.tracked, x.sought = true, true, true, lent
+	x.live, x.borrowed, x.tracked, x.sought, x.lasting = true, true, true, lent, !lent
 	if !lent {
 		t.hold(o)
+	}
+}
+
+// holdIfKept models remoteObjects.holdIfKept.
+func (t *turn) holdIfKept(from, o uint8) {
+	x := t.at(o)
+	others := x.peers
+	if x.runsFor > 0 {
+		others[x.runsFor-1] = 0
+	}
+	switch {
+	case x.lasting, x.lender > 0, x.borrowed && !x.tracked:
+	case x.borrowed && x.owner == from:
+		t.hold(o)
+		x.lasting = true
+	case x.borrowed, x.runsFor > 0 && others == [modelNodes]uint8{}:
+		x.lender = from + 1
+		t.send(from, frame{kind: holdFrame, id: o})
 	}
 }
 
@@ -389,6 +436,7 @@ func (t *turn) hear(from uint8, f frame, x *modelObject) {
 func (t *turn) begin(k *modelTask) {
 	t.adopt(k.result)
 	t.at(k.result).peers[k.from]++
+	t.at(k.result).runsFor = k.from + 1
 	for o := range k.args.each {
 		t.find(k.from, o, true)
 	}
@@ -403,6 +451,9 @@ func (t *turn) adopt(o uint8) {
 	x := t.at(o)
 	if t.flaw == waitsForOther {
 		x.asked = 0
+	}
+	if x.live && x.lasting && x.held && x.lender == 0 {
+		x.lender, x.held = x.owner+1, false
 	}
 	t.release(o)
 	x.live, x.borrowed, x.sought = true, false, false
@@ -469,8 +520,14 @@ func (t *turn) lose(other uint8) {
 	for o := range t.made {
 		x := t.at(o)
 		x.peers[other], x.asked = 0, x.asked&^(1<<other)
+		if x.lender == other+1 {
+			x.lender = 0
+		}
+		if x.runsFor == other+1 {
+			x.runsFor = 0
+		}
 		if x.tracked && x.owner == other {
-			x.tracked, x.held = false, false
+			x.tracked, x.held, x.lasting = false, false, false
 			if x.live && !x.known {
 				t.resolve(o, 0, true)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
@@ -20,7 +21,7 @@ type clusterRoutes struct {
 	start         func() // starts the goroutines, with the lock held
 	frame         func(s *session, kind mobulav1.FrameKind, payload []byte) (handled bool, err error)
 	effect        func(l *link, e lifecycle.Effect) (handled bool)
-	linkEnded     func(l *link, mayHaveRecords bool, err error)
+	linkEnded     func(l *link, err error)
 	forwardExcess func(*scheduler.Class)
 	serveBulk     func(net.Conn) error
 	serveLinks    func(nc net.Conn, from id.Node) error
@@ -29,6 +30,8 @@ type clusterRoutes struct {
 	peerQuery     func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
 	reroute       func(a *actor)
 	followJob     func(j *job)
+	holderGone    func(o *ownership.Object)
+	reattach      func(s *session, question []byte, r *mobulav1.Reply)
 	locateActor   func(question []byte, r *mobulav1.Reply)
 	prepareCalls  func(j *job, aid id.Actor) // runs without the lock
 }
@@ -57,6 +60,7 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	n.peering = allPeeringMethods()
 	n.cluster = clusterRoutes{
 		reroute: n.router.onRefused, locateActor: n.locator.onQuery, prepareCalls: n.locator.prepare,
+		holderGone: n.handover.onReleased, reattach: n.handover.onReattach,
 		frame: n.linkFrame, effect: n.linkEffect, linkEnded: n.linkEnded, forwardExcess: n.spillback.forwardExcess,
 		serveBulk: func(nc net.Conn) error { return transfer.Serve(nc, n.transferSource) },
 	}
@@ -76,9 +80,6 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 		}
 		if keepsDetached(n.shared) {
 			n.loop.goBackground(n.groupDirectory.run)
-		}
-		if n.cfg.HeartbeatInterval > 0 {
-			n.loop.goBackground(n.fencer.run)
 		}
 		if n.cfg.Persistent {
 			n.durableFiles.collectLater()

@@ -59,7 +59,11 @@ type Node struct {
 	reachability   *reachabilityProber
 	shipper        *codeShipper
 	locations      *locationTracker
+	lenders        *lenderTable
 	remote         *remoteObjects
+	settler        *deathSettler
+	keeper         *holdKeeper
+	copies         *copyFinder
 	remoteActors   *remoteActors
 	locator        *actorLocator
 	specs          *specKeeper
@@ -80,9 +84,11 @@ type Node struct {
 	resolver       *actorResolver
 	names          *nameReclaimer
 	orphanRouter   *orphanRouter
-	fencer         *fencer
+	hosts          *hostFinder
+	handover       *actorHandover
 	ownerTransfers *ownerTransfers
-	reborrower     *reborrower
+	claimer        *objectClaimer
+	renewer        *holdRenewer
 	durableFiles   *durableFiles
 	durableCode    *durableCode
 	durable        *durableActors
@@ -207,7 +213,7 @@ func (n *Node) Close() error {
 
 // Membership returns what the node offers to the sender of its heartbeats.
 func (n *Node) Membership() Membership {
-	return Membership{shared: n.shared, loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles}
+	return Membership{shared: n.shared, loop: n.loop, status: n.status, workers: n.workers, drainer: n.drainer, cycles: n.cycles, settler: n.settler}
 }
 
 // ServeNode serves a connection from another node until it closes. The node must have a Network.

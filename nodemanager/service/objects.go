@@ -27,8 +27,7 @@ type objectTable struct {
 	storage  *storeDriver
 	answers  *answerPacer
 
-	remote     remoteValues
-	reborrower lostObjectFinder
+	remote remoteValues
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchRelease mobulav1.Release
@@ -41,15 +40,11 @@ type remoteValues interface {
 	borrow(s *session, oid id.Object, lent bool) *ownership.Object
 	clearLoss(o *ownership.Object) *mobulav1.ErrorValue
 	get(key id.Object) *remoteObject
+	onNamed(l *link, o *ownership.Object, lent bool)
 	pull(o *ownership.Object, then func()) bool
 	pullError(o *ownership.Object) *mobulav1.ErrorValue
 	requestFromOwner(o *ownership.Object)
 	sendResult(s *session, o *ownership.Object, sequence uint64)
-}
-
-// lostObjectFinder is told when a peer names a borrowed object, because that peer may still reach an object that this node has lost.
-type lostObjectFinder interface {
-	onNamed(l *link, o *ownership.Object)
 }
 
 // inlineMax is the largest encoded value that stays out of the object store: 100 KiB, and room for its envelope.
@@ -116,7 +111,7 @@ func (ot *objectTable) deliverNow(s *session, e ownership.Effect) {
 // nil.
 func (ot *objectTable) lookup(s *session, oid id.Object) *ownership.Object {
 	o := ot.dir.Lookup(oid)
-	if o == nil || o.SharedAcrossJobs || jobOf(o) == s.job {
+	if o == nil || o.SharedAcrossJobs || jobOf(o) == s.job || s.job.isNodeJob() {
 		return o
 	}
 	return nil
@@ -192,6 +187,9 @@ func (ot *objectTable) resolve(o *ownership.Object, v *ownership.Value) {
 	}
 	ot.chargeItem(o, v, true)
 	markShared(nil, j, v.Refs) // A worker of another job may have produced the value.
+	if o.SharedAcrossJobs {
+		share(v.Refs...)
+	}
 	if !v.Stored {
 		ot.overflow.add(j, v)
 	}
@@ -222,9 +220,6 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 			if o == nil {
 				ot.storage.discardValue(s, encoded)
 				return danglingRefValue(oid, r), nil
-			}
-			if _, ok := o.Producer.(*borrowedObject); ok && s.link != nil {
-				s.link.noteBorrowedRef()
 			}
 			v.Refs = append(v.Refs, o)
 		}
@@ -363,16 +358,20 @@ func unknownObject(oid id.Object) *mobulav1.ErrorValue {
 	return e
 }
 
-// find is lookup, but it borrows an object that another node names and this node does not know. See borrow for lent.
+// find is lookup, but it borrows an object that another node names and this node does not know. See borrow for lent. If another job on this
+// node has the object, the two jobs share it.
 func (ot *objectTable) find(s *session, oid id.Object, lent bool) *ownership.Object {
-	o := ot.lookup(s, oid)
-	switch {
-	case s.link == nil:
-	case o == nil:
-		o = ot.remote.borrow(s, oid, lent)
-	case isBorrowed(o):
-		ot.reborrower.onNamed(s.link, o)
+	if s.link == nil {
+		return ot.lookup(s, oid)
 	}
+	o := ot.dir.Lookup(oid)
+	if o == nil {
+		return ot.remote.borrow(s, oid, lent)
+	}
+	if jobOf(o) != s.job { // The peer has checked that the job may use it.
+		share(o)
+	}
+	ot.remote.onNamed(s.link, o, lent)
 	return o
 }
 

@@ -33,12 +33,13 @@ const (
 //   - The timer runs only while there are orphans.
 type orphanage struct {
 	*shared
-	loop   *eventLoop
-	jobs   *jobTable
-	tasks  *taskTable
-	actors *actorTable
-	remote *remoteObjects
-	router *callRouter
+	loop    *eventLoop
+	jobs    *jobTable
+	tasks   *taskTable
+	actors  *actorTable
+	remote  *remoteObjects
+	router  *callRouter
+	lenders *lenderTable
 
 	orphans   []*task       // the marked function tasks and the constructors of the marked actors, the oldest first
 	skipped   int           // how many of the newest orphans the next sweep leaves out
@@ -135,7 +136,7 @@ func (op *orphanage) graph(seeds []*ownership.Object) *orphan.Graph {
 	for _, t := range op.batch() {
 		seeds = append(slices.Clip(seeds), t.object())
 	}
-	return orphan.NewGraph(op.dir, orphanView{op.loop, op.actors, op.remote, op.router}, seeds, reclaimHoldsMax)
+	return orphan.NewGraph(op.dir, orphanView{op.loop, op.actors, op.remote, op.router, op.lenders}, seeds, reclaimHoldsMax)
 }
 
 // candidates returns the orphans that are not reachable on this node, and that no retry may join.

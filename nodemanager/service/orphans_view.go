@@ -14,10 +14,11 @@ import (
 //
 // Work that a peer has forwarded is not needed as long as that peer holds it. The peer then has a say, and knows whether the work is an orphan.
 type orphanView struct {
-	loop   *eventLoop
-	actors *actorTable
-	remote *remoteObjects
-	router *callRouter
+	loop    *eventLoop
+	actors  *actorTable
+	remote  *remoteObjects
+	router  *callRouter
+	lenders *lenderTable
 }
 
 // PeerOf implements orphan.Node.
@@ -49,7 +50,7 @@ func (ov orphanView) Describe(o *ownership.Object) (d orphan.Description) {
 	if x != nil && x.object == o {
 		addPeer(&d, x.link, x.held)
 	}
-	if l := ov.remote.lenderOf(o); l != nil {
+	if l := ov.lenders.linkOf(o); l != nil {
 		addPeer(&d, l, true)
 	}
 	switch t, _ := o.Producer.(*task); {
@@ -96,7 +97,7 @@ func (t *task) mayBeOrphan() bool {
 
 // describeActor describes an actor that this node owns or runs, without its calls.
 func (ov orphanView) describeActor(d *orphan.Description, a *actor) {
-	if a.creation == nil || a.State() == lifecycle.Dead || a.detached() || !a.creation.mayBeOrphan() {
+	if a.creation == nil || a.State() == lifecycle.Dead || a.detached() || a.AwaitsHost() || !a.creation.mayBeOrphan() {
 		d.Needed = true
 		return
 	}
@@ -133,7 +134,7 @@ func describeCalls(d *orphan.Description, a *actor) {
 			continue
 		}
 		d.Retained = append(append(d.Retained, a.handle), t.refs...)
-		if t.forwardedHere() {
+		if t.forwardedHere() && t.from.link.session != nil { // Otherwise the caller has given the call up.
 			addPeer(d, t.from.link, false) // That peer knows whose call it is.
 		}
 	}
@@ -219,6 +220,3 @@ func (ov orphanView) process(s *session) string {
 		return fmt.Sprintf("process %d on node %v", s.pid, ov.loop.id)
 	}
 }
-
-// lenderOf returns the link over which this node still holds an adopted handle, or nil.
-func (ro *remoteObjects) lenderOf(o *ownership.Object) *link { return ro.lenders[o] }

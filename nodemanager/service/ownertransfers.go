@@ -2,12 +2,9 @@ package service
 
 import (
 	"cmp"
-	"context"
-	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -19,16 +16,13 @@ import (
 // the leader, and for a slow machine. It is shorter than lookupTimeout, for which other borrowers wait for the new owner.
 const transferTimeout = 25 * time.Second
 
-// ownerTransfers makes this node the owner of the objects and actors that it has borrowed from a lost node. It loads that node's lineage
-// records, claims its actors at the control plane, and replays the records. Package ownertransfer makes the decisions, and this component
-// performs them.
+// ownerTransfers makes this node the owner of objects and actors of a lost node, by replaying their records. objectClaimer has loaded and
+// claimed them. Package ownertransfer makes the decisions, and this component performs them.
 //
 // Invariants:
-//   - An object that awaits an owner has no link, and belongs to an active transfer. Until that transfer ends, readers of a pending
+//   - An object that awaits an owner has no link, and belongs to an active transfer or to a renewal. Until that ends, readers of a pending
 //     object wait, and actorLocator does not report an actor as dead.
 //   - An actor that the control plane grants to this node is either restarted or recorded as dead.
-//
-// loadRecords runs without the lock.
 type ownerTransfers struct {
 	*shared
 	loop           *eventLoop
@@ -42,18 +36,10 @@ type ownerTransfers struct {
 	remote         *remoteObjects
 	remoteActors   *remoteActors
 	reconstruction *reconstructor
-	lineageRecords *lineageRecords
 	resolver       *actorResolver
-	fencer         *fencer
-
-	reborrower otherOwnerFinder
+	orphans        *orphanage
 
 	active []*ownerTransfer // the transfers that have objects and have not ended
-}
-
-// otherOwnerFinder looks for the objects that this node has not taken over, because another node may have done so.
-type otherOwnerFinder interface {
-	ownerLost(l *link, cause *mobulav1.ErrorValue, objects []*ownership.Object)
 }
 
 // ownerTransfer is the takeover from one lost owner.
@@ -61,7 +47,7 @@ type ownerTransfer struct {
 	machine   ownertransfer.Transfer
 	link      *link                // the closed link to the owner; nil for the restart of a durable actor
 	cause     *mobulav1.ErrorValue // how the owner was lost
-	objects   []*ownership.Object  // the objects that were borrowed over link
+	objects   []*ownership.Object  // the objects that the peer of link owned
 	submitter *session             // the internal session that submits and puts during the replay
 }
 
@@ -82,63 +68,11 @@ func ownerLost(o *ownership.Object) bool {
 // awaitingOwner reports whether an object's owner is lost and the object is pending, so that a new owner must produce it.
 func awaitingOwner(o *ownership.Object) bool { return ownerLost(o) && o.Value() == nil }
 
-// begin starts the transfer of the objects that were borrowed over a link that has closed. lost is the link's session. Its holds and
-// templates are kept until the transfer ends, because the records may need them.
-func (ow *ownerTransfers) begin(l *link, lost *session, cause *mobulav1.ErrorValue) {
-	x := ow.activate(l, cause)
-	var wanted []id.Object
-	for _, oid := range ow.remote.objectsAt(l) {
-		o := ow.remote.get(oid).object
-		b, ok := o.Producer.(*borrowedObject)
-		if !ok || !o.Live() {
-			continue
-		}
-		if b.name != nil {
-			ow.search(o, l.job, l, cause)
-			continue
-		}
-		b.state.Apply(ownertransfer.OwnerLost)
-		ow.include(x, o, b)
-		wanted = append(wanted, oid)
-	}
-	ow.loop.applyLifecycleEffects()
-	ow.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(backoff.UntilDeadline(ow.ctx), ow.limits.transfer)
-		defer cancel()
-		records, err := ow.loadRecords(ctx, x, wanted)
-		if err != nil && ow.ctx.Err() == nil {
-			ow.log.Warn("cannot take over the objects of a lost node: the control plane does not answer", "node", l.node, "error", err)
-		}
-		actors, _ := actorRecords(ctx, ow.shared, wanted) // Without an answer, the handles of detached actors are lost like other objects.
-		ow.loop.locked(func() {
-			x.objects = slices.DeleteFunc(x.objects, func(o *ownership.Object) bool {
-				record := actors[o.ID]
-				granted := !record.GetDetached() && string(record.GetHome().GetNodeId()) == string(ow.id[:])
-				detached := outlivesDriver(record) && !granted && o.Live() && ownerLost(o)
-				if detached {
-					ow.search(o, l.job, l, cause)
-					borrowState(o).Apply(ownertransfer.TransferEnded) // The object leaves this transfer, and awaits only the search.
-				}
-				return detached
-			})
-			ow.assumeOwnership(x, records)
-			ow.templates.sessionGone(lost)
-			ow.dir.SessionGone(lost.id)
-		})
-	})
-}
-
 // activate creates a transfer, which is active until failUnowned is called for it.
 func (ow *ownerTransfers) activate(l *link, cause *mobulav1.ErrorValue, objects ...*ownership.Object) *ownerTransfer {
 	x := &ownerTransfer{link: l, cause: cause, objects: objects}
 	ow.active = append(ow.active, x)
 	return x
-}
-
-// include suspends an object, and makes it part of a transfer.
-func (ow *ownerTransfers) include(x *ownerTransfer, o *ownership.Object, b *borrowedObject) {
-	ow.suspend(o, b)
-	x.objects = append(x.objects, o)
 }
 
 // suspend separates an object from its lost owner. If its bytes were on that node, it becomes pending again.
@@ -151,59 +85,35 @@ func (ow *ownerTransfers) suspend(o *ownership.Object, b *borrowedObject) {
 	}
 }
 
-// loadRecords reads the records, claims the actors among them, and waits for the answers. If only that wait fails, it returns the records
-// together with the error.
-func (ow *ownerTransfers) loadRecords(ctx context.Context, x *ownerTransfer, wanted []id.Object) (ownertransfer.Loaded, error) {
-	key := ownertransfer.Key{Job: x.link.job.id, Owner: x.link.node, NewOwner: ow.id}
-	records, err := ow.lineageRecords.load(ctx, key, wanted)
-	for retry := backoff.New(recordRetry, recordRetryMax); err != nil; {
-		if !retry.Wait(ctx) {
-			return nil, err
-		}
-		records, err = ow.lineageRecords.load(ctx, key, wanted)
-	}
-	for aid, m := range records.Actors() {
-		if err := ow.fencer.await(ctx, x.link); err != nil {
-			return records, err
-		}
-		ow.loop.locked(func() { ow.claimActor(x, aid, m.GetClass()) })
-	}
-	return records, ow.recorder.Flush(ctx)
-}
-
-// claimActor asks the control plane whether this node may start the next incarnation of an actor.
-func (ow *ownerTransfers) claimActor(x *ownerTransfer, aid id.Actor, class string) {
-	claim := x.machine.Claim(aid)
-	if claim == nil {
-		return
-	}
-	c := &mobulav1.InheritActor{ActorId: aid[:], From: x.link.node[:], Node: ow.nodeRef()}
-	ow.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
-		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
-			claim.Refuse()
-			ow.log.Info("cannot take over an actor of a lost node", "class", class, "actor", aid, "reason", r.GetMessage())
-		} else if claim.Grant(r.GetIncarnation()) == ownertransfer.RecordDeath {
-			ow.recordDeath(x, claim)
-		}
-	})
-}
-
-// assumeOwnership replays the records of the objects that are still needed, and fails the objects and actors that remain without an owner.
-func (ow *ownerTransfers) assumeOwnership(x *ownerTransfer, records ownertransfer.Loaded) {
-	j := x.link.job
+// prepareReplay gives a transfer the session through which it submits and puts in a job.
+func (ow *ownerTransfers) prepareReplay(x *ownerTransfer, j *job) {
 	x.submitter = ow.loop.internalSession(j)
+}
+
+// addPlaceholder creates a pending object that awaits an owner until a transfer ends. The caller must drop the hold of its producer.
+func (ow *ownerTransfers) addPlaceholder(x *ownerTransfer, j *job, oid id.Object) *ownership.Object {
+	b := newBorrowedObject(j, true)
+	if err := ow.dir.Create(&b.object, oid); err != nil {
+		panic("invariant: " + err.Error())
+	}
+	b.state.Apply(ownertransfer.OwnerLost)
+	x.objects = append(x.objects, &b.object)
+	return &b.object
+}
+
+// replay replays the records of the objects that are still needed, and ends a transfer.
+func (ow *ownerTransfers) replay(x *ownerTransfer, records ownertransfer.Loaded, objects []*ownership.Object) {
 	x.machine.Begin(records)
-	for _, o := range x.objects {
+	for _, o := range objects {
 		if state := borrowState(o); state != nil {
 			x.machine.Admit(o.ID, state)
 		}
 	}
-	for _, o := range x.objects {
-		if o.Live() && !j.Ended() && !ow.loop.closing() {
+	for _, o := range objects {
+		if o.Live() && !x.submitter.job.Ended() && !ow.loop.closing() {
 			x.machine.Replay(replayTarget{ow, x}, o.ID)
 		}
 	}
-	ow.reborrower.ownerLost(x.link, x.cause, x.objects)
 	ow.failUnowned(x)
 	ow.endReplay(x)
 }
@@ -234,15 +144,18 @@ func (ow *ownerTransfers) restartDurable(
 // failUnowned sends TransferEnded to the objects of a transfer. It fails those that have found no owner.
 func (ow *ownerTransfers) failUnowned(x *ownerTransfer) {
 	for _, o := range x.objects {
-		b, ok := o.Producer.(*borrowedObject)
-		if !ok || b.state.Apply(ownertransfer.TransferEnded) != ownertransfer.Fail {
-			continue
-		}
-		if o.Live() && o.Value() == nil {
-			ow.reconstruction.objectLost(o, cmp.Or(b.loss, lostWithNodeError(o, x.link, x.cause)))
+		if b, ok := o.Producer.(*borrowedObject); ok {
+			ow.endWait(o, b, func() *mobulav1.ErrorValue { return lostWithNodeError(o, x.link, x.cause) })
 		}
 	}
 	ow.active = without(ow.active, x)
+}
+
+// endWait sends TransferEnded to an object. If the object is pending and nothing else may find an owner, it fails with the error from loss.
+func (ow *ownerTransfers) endWait(o *ownership.Object, b *borrowedObject, loss func() *mobulav1.ErrorValue) {
+	if b.state.Apply(ownertransfer.TransferEnded) == ownertransfer.Fail && o.Live() && o.Value() == nil {
+		ow.reconstruction.objectLost(o, cmp.Or(b.loss, loss()), copySources{})
+	}
 }
 
 // endReplay gives up the actors that were granted but not restarted, and drops the holds of the replay.

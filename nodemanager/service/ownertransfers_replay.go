@@ -1,8 +1,6 @@
 package service
 
 import (
-	"slices"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
@@ -19,7 +17,7 @@ func (r replayTarget) Has(oid id.Object) bool { return r.ownerTransfers.has(oid)
 
 // InOtherTransfer implements ownertransfer.Node.
 func (r replayTarget) InOtherTransfer(oid id.Object) bool {
-	return r.ownerTransfers.inOtherTransfer(r.transfer, oid)
+	return r.ownerTransfers.isBeingRenewed(oid)
 }
 
 // PutValue implements ownertransfer.Node.
@@ -43,12 +41,14 @@ func (ow *ownerTransfers) has(oid id.Object) bool {
 	return o != nil && !awaitingOwner(o)
 }
 
-// inOtherTransfer reports whether an object waits for a new owner in an active transfer other than x.
-func (ow *ownerTransfers) inOtherTransfer(x *ownerTransfer, oid id.Object) bool {
+// isBeingRenewed reports whether a pending object waits for a renewal, which will either find a source or fail the object.
+func (ow *ownerTransfers) isBeingRenewed(oid id.Object) bool {
 	o := ow.dir.Lookup(oid)
-	return o != nil && awaitingOwner(o) && slices.ContainsFunc(ow.active, func(other *ownerTransfer) bool {
-		return other != x && slices.Contains(other.objects, o)
-	})
+	if o == nil {
+		return false
+	}
+	b, ok := o.Producer.(*borrowedObject)
+	return ok && b.renewing
 }
 
 // replayValue puts a recorded value, and reports whether that has succeeded.
@@ -67,11 +67,19 @@ func (ow *ownerTransfers) replayValue(x *ownerTransfer, oid id.Object, encoded [
 // restoreValue provides an argument or the code of a durable actor. If another job on this node has the value, the two jobs share it.
 func (ow *ownerTransfers) restoreValue(x *ownerTransfer, oid id.Object, encoded []byte) {
 	old := ow.dir.Lookup(oid)
-	if old != nil && old.Value() != nil && !old.Value().Failed {
-		old.SharedAcrossJobs = true
-		return
-	}
 	if old != nil {
+		share(old)
+	}
+	switch {
+	case old == nil, lostAsBorrowed(old), awaitingOwner(old):
+	case old.Value() == nil && isBorrowed(old):
+		if v, err := ow.objects.decode(x.submitter, oid, encoded); err == nil {
+			ow.remote.resolveBorrowed(old, v)
+		}
+		return
+	case old.Value() == nil, !old.Value().Failed:
+		return
+	default:
 		ow.dir.Supersede(old)
 	}
 	ow.replayValue(x, oid, encoded) // If this fails, the constructor fails and reports the missing object.
@@ -108,6 +116,9 @@ func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnatio
 	t := ow.tasks.resubmit(x.submitter, tmpl, spec, incarnation)
 	if t == nil || t.actor() == nil {
 		return false
+	}
+	if !t.actor().detached() {
+		ow.orphans.add([]*task{t}, nil)
 	}
 	ow.log.Info("restarting an actor because its owner was lost", "actor", t.actor().String())
 	return true

@@ -1,8 +1,6 @@
 package service
 
 import (
-	"cmp"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -31,37 +29,26 @@ func (ow *ownerTransfers) startSearch(o *ownership.Object, j *job, lost *link, c
 	ow.resolver.reresolve(o, j, lost.node, func() { ow.failUnowned(x) })
 }
 
+// searchForAnyJob is search on behalf of a running job that uses a handle. It does nothing if there is none.
+func (ow *ownerTransfers) searchForAnyJob(o *ownership.Object, lost *link, cause *mobulav1.ErrorValue) {
+	if j := ow.otherJobOf(o, nil); j != nil {
+		ow.search(o, j, lost, cause)
+	}
+}
+
 // moveHandle makes a borrowed handle part of another job, so that it does not end with its first job.
 func (ow *ownerTransfers) moveHandle(o *ownership.Object, b *borrowedObject, to *job) {
 	if v := o.Value(); v != nil {
 		ow.overflow.reassign(v, b.job, to)
 	}
-	b.job, o.SharedAcrossJobs = to, true
+	b.moveTo(to)
+	o.SharedAcrossJobs = true
 	if a := ow.remoteActors.ofHandle(o); a != nil {
 		a.job, a.tmpl.job = to, to
 	}
 }
 
-// searchDetached is for a link that has closed and whose peer has written no lineage records. It searches for the detached actors that
-// were found by name. If detached actors keep the link's job alive, it also searches for every other object that may be a handle.
-func (ow *ownerTransfers) searchDetached(l *link, cause *mobulav1.ErrorValue) {
-	if l.job.Ended() || ow.loop.closing() {
-		return
-	}
-	for _, oid := range ow.remote.objectsAt(l) {
-		o := ow.remote.get(oid).object
-		b, ok := o.Producer.(*borrowedObject)
-		if !ok || !o.Live() {
-			continue
-		}
-		if handle := oid.Index() == 0 && (o.Value() == nil || ow.remoteActors.ofHandle(o) != nil); b.name != nil || handle && l.job.HasDetached() {
-			ow.search(o, cmp.Or(ow.otherJobOf(o, l.job), l.job), l, cause)
-		}
-	}
-	ow.loop.applyLifecycleEffects()
-}
-
-// handOver is called before a job ends on this node. Other jobs may use actors that the job has found by name, over the job's links.
+// handOver is called before a job ends on this node. The handles that other jobs use become part of those jobs.
 func (ow *ownerTransfers) handOver(j *job) {
 	if ow.loop.closing() {
 		return
@@ -69,17 +56,15 @@ func (ow *ownerTransfers) handOver(j *job) {
 	for _, l := range j.links {
 		for _, oid := range ow.remote.objectsAt(l) {
 			o := ow.remote.get(oid).object
-			if b, ok := o.Producer.(*borrowedObject); !ok || !o.Live() || b.found == nil {
+			b, ok := o.Producer.(*borrowedObject)
+			if !ok || !o.Live() || b.job != j || b.found == nil && ow.remoteActors.ofHandle(o) == nil {
 				continue
 			}
 			if next := ow.otherJobOf(o, j); next != nil {
-				ow.search(o, next, l, &mobulav1.ErrorValue{
-					Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "the job through which the actor was reached has ended", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-				})
+				ow.moveHandle(o, b, next)
 			}
 		}
 	}
-	ow.loop.applyLifecycleEffects()
 }
 
 // otherJobOf returns a running job other than j that uses a handle, directly or through an alias. It returns nil if there is none.
@@ -97,7 +82,7 @@ func (ow *ownerTransfers) otherJobOf(o *ownership.Object, j *job) *job {
 		}
 	}
 	for _, user := range users {
-		if user != j && !user.Ended() {
+		if user != j && !user.Ended() && !user.isNodeJob() {
 			return user
 		}
 	}

@@ -60,7 +60,7 @@ func TestATaskAndItsArgumentOutliveTheirOwner(t *testing.T) {
 	long := strings.Repeat("several pieces ", 1000)
 	child := b.far.submit(b.far.template(aFunction, noCPU), refs(b.far.put(value(long))))
 	b.returnRefs(child.object(0))
-	b.there.cut()
+	b.there.lose()
 	b.d.get(child.object(0))
 	near := b.here.worker()
 	e := near.executes(child)
@@ -79,7 +79,7 @@ func TestOnlyShortValuesOutliveTheirOwner(t *testing.T) {
 	b := openBorrowing(t)
 	short, long := b.far.put(value("short")), b.far.put(value(strings.Repeat("x", lineageValueMax)))
 	b.returnRefs(short, long)
-	b.there.cut()
+	b.there.lose()
 	for oid, want := range map[id.Object]string{short: "short", long: "ERROR_KIND_OBJECT_LOST"} {
 		b.d.get(oid)
 		if got := b.d.answer(oid); got != want {
@@ -140,7 +140,8 @@ func TestCallsWaitForTheNewOwnerOfTheirActor(t *testing.T) {
 	host.executes(fails)
 	host.executes(repeats)
 	answer := b.here.control.hold()
-	b.there.cut()
+	loseActor(actor.id, b.there)
+	b.there.lose()
 	b.here.alone()
 	meanwhile := b.d.submit(once, on(actor))
 	b.d.silence()
@@ -165,7 +166,7 @@ func TestACancelledTaskIsNotTakenOver(t *testing.T) {
 	child := b.far.submit(b.far.template(aFunction, noCPU))
 	b.returnRefs(child.object(0))
 	answer := b.here.control.hold()
-	b.there.cut()
+	b.there.lose()
 	b.here.alone()
 	b.d.cancel(child, false)
 	b.d.get(child.object(0))
@@ -192,7 +193,7 @@ func checkTransfers(n *Node) error {
 	}
 	for o := range n.dir.All() {
 		if state := borrowState(o); state != nil {
-			errs = append(errs, state.Check(n.remote.get(o.ID) != nil, inTransfer[o]))
+			errs = append(errs, state.Check(n.remote.get(o.ID) != nil, inTransfer[o] || n.renewer.isRenewing(o)))
 		}
 	}
 	for _, j := range n.jobs.byID {
@@ -209,7 +210,7 @@ type threeNodes struct {
 	gate    call // a task that runs on the driver's node, and does not finish
 }
 
-func openThreeNodes(t *testing.T) *threeNodes {
+func openThreeNodes(t *testing.T, more ...func(*Config)) *threeNodes {
 	t.Helper()
 	e := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
 	c := &threeNodes{nodes: make(map[string]*world), workers: make(map[string]*peer)}
@@ -219,6 +220,9 @@ func openThreeNodes(t *testing.T) *threeNodes {
 			c.NodeID, c.Network, c.Resources.Custom[name] = relayNodes[name], port{e, relayNodes[name]}, 4*unit
 			if name != "origin" {
 				c.Resources.Custom["member"] = unit
+			}
+			for _, change := range more {
+				change(c)
 			}
 		})
 		c.nodes[name], e.nodes[w.n.id] = w, w.n
@@ -257,13 +261,13 @@ func (c *threeNodes) lose(t *testing.T, nodes []string, objects ...id.Object) {
 	origin := c.nodes["origin"]
 	answer := origin.control.hold()
 	for _, node := range nodes {
-		c.nodes[node].cut()
+		c.nodes[node].lose()
 	}
 	origin.alone()
 	answer()
 	wait.UntilMet(t, func() (why string) {
 		origin.locked(func(n *Node) {
-			if len(n.ownerTransfers.active) > 0 {
+			if len(n.ownerTransfers.active)+n.renewer.leftovers() > 0 {
 				why = "a transfer has not ended"
 			}
 		})

@@ -26,8 +26,13 @@ type peeringMethods struct {
 	forward         func(*spillback, *link, *task)
 	forwardExcess   func(*spillback, *scheduler.Class)
 	decideRetention func(*reconstructor, *task)
-	answerReborrow  func(*reborrower, *session, *mobulav1.Reborrow, *mobulav1.Reply)
-	askNamer        func(*reborrower, *link, *ownership.Object, *borrowedObject)
+	answerHolds     func(*holdRenewer, *session, *mobulav1.Query, *mobulav1.Reply)
+	onNamed         func(*remoteObjects, *link, *ownership.Object, bool)
+	onReleased      func(*lenderTable, *ownership.Object)
+	leaveDraining   func(*holdRenewer, *link)
+	acceptOutcome   func(*remoteObjects, *session, *mobulav1.Result) error
+	keepHolds       func(*holdKeeper, *session)
+	searchCopy      func(*copyFinder, *ownership.Object, *ownership.Value, copySources, func()) bool
 	persistActor    func(*durableActors, *actor)
 	sendResult      func(*remoteObjects, *session, *ownership.Object, uint64)
 	repeatStream    func(*reconstructor, *task)
@@ -44,6 +49,7 @@ type peeringMethods struct {
 	recordKill      func(*killRecords, id.Actor, func(id.Actor))
 	checkKill       func(*killRecords, id.Actor, func(bool))
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
+	returnUnlinked  func(holdMover, *link, *task, *ownership.Object, []byte) bool
 	returnCall      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	storeCode       func(*durableActors, *actor)
 	releaseSpec     func(*specKeeper, *actor)
@@ -75,8 +81,13 @@ func allPeeringMethods() peeringMethods {
 		forward:         (*spillback).forward,
 		forwardExcess:   (*spillback).forwardExcess,
 		decideRetention: (*reconstructor).decideRetention,
-		answerReborrow:  (*reborrower).answer,
-		askNamer:        (*reborrower).askNamer,
+		answerHolds:     (*holdRenewer).onQuery,
+		onNamed:         (*remoteObjects).holdIfKept,
+		onReleased:      (*lenderTable).onReleased,
+		leaveDraining:   (*holdRenewer).onPeerDraining,
+		acceptOutcome:   (*remoteObjects).acceptOutcome,
+		keepHolds:       (*holdKeeper).linkEnded,
+		searchCopy:      (*copyFinder).search,
 		persistActor:    (*durableActors).persistNow,
 		sendResult:      (*remoteObjects).sendResultNow,
 		repeatStream:    (*reconstructor).repeatForAwaitedItems,
@@ -93,6 +104,7 @@ func allPeeringMethods() peeringMethods {
 		recordKill:      (*killRecords).record,
 		checkKill:       (*killRecords).check,
 		returnTask:      (*remoteObjects).returnFunctionResult,
+		returnUnlinked:  holdMover.askOwnerInstead,
 		returnCall:      (*remoteObjects).returnCallResult,
 		storeCode:       (*durableActors).storeCodeNow,
 		releaseSpec:     (*specKeeper).releaseIfUnused,

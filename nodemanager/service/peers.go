@@ -14,7 +14,7 @@ import (
 )
 
 // peerLinks opens links to other nodes, sends queries over them, and closes the links to nodes that are declared dead. A link belongs to
-// one job.
+// one job, except for a node link (holds_links.go).
 //
 // Invariant: the opened channel of a link is closed exactly once. By then the link either has a session, or has the error refused and has
 // been removed from its job.
@@ -32,6 +32,7 @@ type peerLinks struct {
 
 	unavailable map[id.Node]string     // the peers that cannot be reached or refuse links, with the reason
 	channels    channelPool            // has its own lock; nil on an embedded node
+	nodeJob     *job                   // has the node links; nil on an embedded node
 	bulk        map[id.Node]bulkClient // the clients for the nodes that other nodes have named as sources of values
 }
 
@@ -85,7 +86,7 @@ func (pl *peerLinks) startDial(l *link) *link {
 			close(l.opened)
 			pl.backOff(j, node)
 			j.noteRefusal(node, err)
-			if !pl.loop.closing() && !j.Ended() && !l.replacesDriverLink { // The driver's node refuses such a link whenever the job has ended.
+			if !pl.loop.closing() && !j.Ended() && !l.replacesDriverLink && !j.isNodeJob() { // The driver's node refuses such a link whenever the job has ended.
 				pl.noteReachability(l, err)
 			}
 		})
@@ -223,11 +224,6 @@ func (pl *peerLinks) attach(s *session, l *link, j *job) {
 	l.bytes = newTransferClient(pl.shared, l.node, l.address, transfer.Config{Outage: pl.cfg.ExtraLease})
 	close(l.opened)
 	pl.storage.openSession(s)
-}
-
-// mayHaveRecords reports whether this node should look for lineage records if the peer of a link is lost. l may be nil.
-func (pl *peerLinks) mayHaveRecords(l *link) bool {
-	return l != nil && l.gaveRefs && l != l.job.driverLink && !l.job.Ended() && !pl.loop.closing()
 }
 
 // backOff makes a job avoid a node for the duration of nodeBackoff.

@@ -49,7 +49,7 @@ func (pl *peerLinks) openPool(serve func(*channel.Channel)) *channel.Pool {
 			return nil
 		},
 	})
-	pl.channels = openChannels{pool}
+	pl.channels, pl.nodeJob = openChannels{pool}, newNodeJob(pl.shared)
 	return pool
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -15,9 +16,9 @@ import (
 // are dead. The record may be older than a link, so a link to a later epoch stays open.
 func (pl *peerLinks) onNodeRecord(r *mobulav1.NodeRecord) {
 	node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
-	through, why := r.GetRef().GetEpoch(), "it was declared dead: "+r.GetCause().GetMessage()
+	through, why := deaths.Through(r), "it was declared dead: "+r.GetCause().GetMessage()
 	if r.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
-		through, why = max(through, 1)-1, fmt.Sprintf("it has started again with epoch %d", through)
+		why = fmt.Sprintf("it has started again with epoch %d", r.GetRef().GetEpoch())
 	}
 	if err != nil || !pl.channels.DeclareDead(node, through, errors.New(why)) {
 		return
@@ -26,12 +27,10 @@ func (pl *peerLinks) onNodeRecord(r *mobulav1.NodeRecord) {
 		delete(pl.unavailable, node)
 		pl.dropBulkClient(node)
 	}
-	for _, j := range pl.jobs.all() {
-		for _, l := range j.links {
-			if l.node == node && l.session != nil && l.channel.PeerEpoch() <= through {
-				l.peerDead = true
-				l.session.conn.Fail(errors.New(why))
-			}
+	for _, s := range pl.loop.allSessions() {
+		if l := s.link; l != nil && l.node == node && l.channel.PeerEpoch() <= through {
+			l.peerDead = true
+			s.conn.Fail(errors.New(why))
 		}
 	}
 }

@@ -12,8 +12,9 @@ import (
 
 // sentQueries are the queries that this node has sent over a link and that have no reply yet.
 type sentQueries struct {
-	last    uint64                          // the id of the latest query
-	waiting map[uint64]chan *mobulav1.Reply // by id; closed if the link closes
+	last    uint64                           // the id of the latest query
+	waiting map[uint64]chan *mobulav1.Reply  // by id; closed if the link closes
+	then    map[uint64]func(*mobulav1.Reply) // by id; see askThen
 }
 
 // ask sends a query over a link and waits for the reply. It sets the id of q.
@@ -46,8 +47,24 @@ func (pl *peerLinks) askIf(ctx context.Context, l *link, q *mobulav1.Query, want
 	}
 }
 
+// askThen is ask without a time limit. It calls then under the lock, in the event that handles the reply.
+func (pl *peerLinks) askThen(l *link, q *mobulav1.Query, then func(*mobulav1.Reply)) error {
+	_, err := pl.askIf(pl.ctx, l, q, func() bool {
+		if l.queries.then == nil {
+			l.queries.then = make(map[uint64]func(*mobulav1.Reply))
+		}
+		l.queries.then[l.queries.last+1] = then
+		return true
+	})
+	return err
+}
+
 // onReply passes a peer's reply to the goroutine that waits for it.
 func (pl *peerLinks) onReply(s *session, m *mobulav1.Reply) error {
+	if then := s.link.queries.then[m.GetId()]; then != nil {
+		delete(s.link.queries.then, m.GetId())
+		then(m)
+	}
 	waiting := s.link.queries.waiting
 	if answer := waiting[m.GetId()]; answer != nil {
 		delete(waiting, m.GetId())

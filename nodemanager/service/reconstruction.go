@@ -7,8 +7,10 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 )
 
@@ -35,6 +37,7 @@ type reconstructor struct {
 	remote    *remoteObjects
 	router    *callRouter
 	specs     *specKeeper
+	copies    *copyFinder
 }
 
 // taskFinished retains or drops the lineage of a run that has finished. Awaited items that the run has not yielded fail. If the run's
@@ -116,13 +119,22 @@ func (rs *reconstructor) releaseLineage(t *task, dropped reconstruction.Lineage)
 }
 
 // objectLost handles an object whose bytes are lost. If it returns true, the object is pending again, and the caller must pass it to
-// reconstruct during the same event. Otherwise the object has failed with e, or is an item that waits for its running stream.
-func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue) (due bool) {
+// reconstruct during the same event. Otherwise the object has failed with e, is an item that waits for its running stream, or waits for
+// a search for copies that begins at from.
+func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue, from copySources) (due bool) {
 	t, decision := taskOfObject(o), reconstruction.Fail
 	if t != nil {
-		decision = t.ensureRecovery().Lost(rs.loss(t, itemStateOf(o), e))
+		loss := rs.loss(t, itemStateOf(o), e)
+		loss.Runnable = loss.Runnable && (from.lost == nil || !from.lost.jobEnded) // The job is about to end here too, and the peer has the value.
+		decision = t.ensureRecovery().Lost(loss)
 	}
-	if v := o.Value(); v != nil {
+	v, failed := o.Value(), decision != reconstruction.Reconstruct && decision != reconstruction.AwaitRun
+	fail := func() {
+		rs.objects.resolve(o, failedValue(errorvalue.Encode(e)))
+		rs.becameLocal(o)
+	}
+	searching := failed && t != nil && v != nil && from.lost != nil && rs.peering.searchCopy(rs.copies, o, v, from, fail)
+	if v != nil {
 		rs.dir.MarkLost(o)
 		rs.objects.chargeItem(o, v, false)
 	} else if decision != reconstruction.Reconstruct {
@@ -143,8 +155,9 @@ func (rs *reconstructor) objectLost(o *ownership.Object, e *mobulav1.ErrorValue)
 	if t != nil {
 		e.CallSite = t.from.callSite(t.first.CallSite)
 	}
-	rs.objects.resolve(o, failedValue(errorvalue.Encode(e)))
-	rs.becameLocal(o)
+	if !searching {
+		fail()
+	}
 	return false
 }
 
@@ -245,18 +258,32 @@ func taskOfObject(o *ownership.Object) *task {
 // lostObjectHint is the usual hint in the error of a lost object.
 const lostObjectHint = "submit the task that created the object again, or put the value again"
 
-// lostWithNodeError returns the error of an object that was lost with the peer of a link. This node does not know how a borrowed object
-// was created, so the hint can name only the function that returned a ref to it.
+// lostWithNodeError returns the error of an object that was lost with the peer of a link.
 func lostWithNodeError(o *ownership.Object, l *link, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
+	if b, ok := o.Producer.(*borrowedObject); ok {
+		return ownerLostError(o, b, l.node, cause)
+	}
 	e := errorreason.ObjectLost(o.ID, "was lost with its node: %s", cause.GetMessage())
 	e.Hint = lostObjectHint
 	if t, ok := o.Producer.(*task); ok && t.actor() != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		e.Hint = t.actor().whyNotReconstructed(t)
 	}
-	if b, ok := o.Producer.(*borrowedObject); ok {
-		e = errorreason.ObjectLost(o.ID, "was lost with its owner, the node on which a task had put it or submitted its task: %s", cause.GetMessage())
-		e.Hint = fmt.Sprintf("run %s again to get a new ref; if a value must outlive its node, return the value instead of a ref", cmp.Or(b.returnedBy, "the task"))
-	}
 	e.Node, e.Cause, e.Hint = l.node.String(), cause, errorreason.Hint(cause, e.GetHint())
+	return e
+}
+
+// ownerLostError returns the error of a borrowed object that was lost with its owner. This node does not know how the object was created, so
+// the hint can name only the function that returned a ref to it.
+func ownerLostError(o *ownership.Object, b *borrowedObject, owner id.Node, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
+	e := errorreason.ObjectLost(o.ID, "was lost with its owner, the node on which a task had put it or submitted its task: %s", cause.GetMessage())
+	hint := fmt.Sprintf("run %s again to get a new ref; if a value must outlive its node, return the value instead of a ref", cmp.Or(b.returnedBy, "the task"))
+	e.Node, e.Cause, e.Hint = owner.String(), cause, errorreason.Hint(cause, hint)
+	return e
+}
+
+// ownerUnreachableError returns the error of a borrowed object whose owner is alive, but does not answer.
+func ownerUnreachableError(o *ownership.Object, owner peerref.Ref, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
+	e := errorreason.ObjectLost(o.ID, "cannot be read, because this node cannot reach its owner, node %v at %s", owner.Node, owner.Address)
+	e.Node, e.Cause, e.Hint = owner.Node.String(), cause, "check the network between the two nodes"
 	return e
 }

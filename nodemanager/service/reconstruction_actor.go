@@ -78,8 +78,11 @@ func (rs *reconstructor) createReplacement(s *session, a *actor) *actor {
 	return replacement
 }
 
-// callable reports whether an actor can take calls: it is not dead, and it is not about to stop because it has no handles.
-func (a *actor) callable() bool { return a.State() != lifecycle.Dead && a.handle.Live() }
+// callable reports whether an actor can take calls: it is not dead, it is not about to stop because it has no handles, and it would
+// survive the loss of a host that it awaits.
+func (a *actor) callable() bool {
+	return a.State() != lifecycle.Dead && a.handle.Live() && (!a.AwaitsHost() || a.MayRestart())
+}
 
 // reconstructible reports whether an actor that takes no more calls may be replaced. A named actor may not, because another actor may
 // have the name by now.

@@ -31,7 +31,7 @@ func TestALostResultOverTheLineageBudgetFailsAsEvicted(t *testing.T) {
 	e := far.executes(c)
 	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
 	d.result(c, 0)
-	there.cut()
+	there.lose()
 	here.alone()
 	d.get(c.object(0))
 	lost, oid := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()), c.object(0)

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"slices"
+
 	"fmt"
 
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
@@ -64,8 +66,19 @@ func markShared(from, to *job, refs []*ownership.Object) {
 	}
 	for _, o := range refs {
 		if !o.SharedAcrossJobs && jobOf(o) != to {
-			o.SharedAcrossJobs = true
+			share(o)
 		}
+	}
+}
+
+// share marks objects as shared across jobs, and all that their values lead to. Such objects may outlast their job.
+func share(objects ...*ownership.Object) {
+	for left := slices.Clone(objects); len(left) > 0; {
+		o := left[len(left)-1]
+		if left = left[:len(left)-1]; !o.SharedAcrossJobs && o.Value() != nil {
+			left = append(left, o.Value().Refs...)
+		}
+		o.SharedAcrossJobs = true
 	}
 }
 

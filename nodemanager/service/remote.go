@@ -3,7 +3,6 @@ package service
 import (
 	"bytes"
 	"cmp"
-	"errors"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -12,7 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
 
 // remoteObjects tracks the objects that depend on a peer. A borrowed object is owned by a peer. A remote result is owned by this node, but
@@ -21,11 +20,10 @@ import (
 //
 // Nodes hold each other's objects in the same way as clients do. If a frame contains a ref, the sender holds the object until the receiver
 // has handled the frame. From then on the receiver has one hold at the sender, for as long as the object is held on the receiver. No
-// reference count spans nodes.
+// reference count spans nodes. holds_lenders.go describes these lasting holds.
 //
 // Invariants:
-//   - This node has at most one hold on an object at a peer, and remoteObject.held says whether it does. The hold on an adopted handle is
-//     separate, and is in lenders.
+//   - This node has at most two holds on an object at peers: one if remoteObject.held is set, and one if lenders has an entry.
 //   - If a stored value has a record in byID, its bytes are not in the local store.
 //   - locationTracker is told whenever a record is removed or replaced.
 //   - newlyBorrowed is empty between frames.
@@ -39,14 +37,15 @@ type remoteObjects struct {
 	actors    *actorTable
 	peers     *peerLinks
 	locations *locationTracker
+	lenders   *lenderTable
 
 	reconstruction lossHandler
 	spillback      capacityReporter
 	lineageRecords lineagePersister
+	renewer        holdMover
 
 	byID          map[id.Object]*remoteObject // borrowed objects, and results whose bytes are on a peer
 	newlyBorrowed []*ownership.Object         // objects that the current frame has named first; see dropTemporaryHolds
-	lenders       map[*ownership.Object]*link // where this node still holds adopted handles; see remote_handle.go
 	cache         copyCache
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
@@ -59,8 +58,8 @@ type lossHandler interface {
 	// becameLocal reports that an object is no longer remote.
 	becameLocal(o *ownership.Object)
 	// objectLost reports that the bytes of an object are lost. If it returns true, the object must be passed to reconstruct during the
-	// same event.
-	objectLost(o *ownership.Object, e *mobulav1.ErrorValue) (due bool)
+	// same event. A result that cannot be reconstructed is searched for, unless from is the zero value.
+	objectLost(o *ownership.Object, e *mobulav1.ErrorValue, from copySources) (due bool)
 	// reconstruct resubmits the tasks of objects that were lost together.
 	reconstruct(lost []*ownership.Object)
 }
@@ -97,6 +96,12 @@ func (ro *remoteObjects) trackHeld(l *link, o *ownership.Object) {
 	ro.byID[o.ID] = &remoteObject{link: l, object: o, held: true}
 }
 
+// trackLent is trackHeld for a borrowed object. lasting says that this node keeps the ref.
+func (ro *remoteObjects) trackLent(l *link, o *ownership.Object, lasting bool) {
+	ro.trackHeld(l, o)
+	ro.byID[o.ID].lasting = lasting
+}
+
 // forget removes the record of a remote object without telling the peer, which is lost.
 func (ro *remoteObjects) forget(oid id.Object) {
 	ro.locations.holdReleased(oid)
@@ -114,8 +119,9 @@ type borrowedObject struct {
 	found      *mobulav1.ActorFound // set if the object is the handle of an actor that was found by name
 	name       *mobulav1.GetActor   // the lookup that found the actor, if the actor is detached
 	pulled     bool                 // the bytes are local, and may be cached when the object is freed
-	reborrows  int                  // the unanswered requests to borrow the object from another peer
-	loss       *mobulav1.ErrorValue // the object's error if none of those requests succeeds
+	renewing   bool                 // readers wait for holdRenewer
+	loss       *mobulav1.ErrorValue // the object's error if that renewal fails
+	owner      peerref.Ref          // where a hold is renewed; the zero value if the holds end on this node
 }
 
 // isBorrowed reports whether a peer owns an object.
@@ -129,6 +135,8 @@ type remoteObject struct {
 	link        *link
 	object      *ownership.Object    // the object that the record describes; an earlier object may have had the same id
 	held        bool                 // this node has a hold on the object at the peer
+	lasting     bool                 // that hold stays after the bytes have arrived, because this node keeps the ref
+	unreachable bool                 // the latest pull could not reach any copy
 	primaryLost *mobulav1.ErrorValue // how the primary copy was lost; set until another node has kept its copy
 	failure     *mobulav1.ErrorValue // why the pull failed; set only while the waiters are called
 }
@@ -143,27 +151,31 @@ func newBorrowedObject(j *job, requested bool) *borrowedObject {
 // suppressRequests prevents requests for the outcome, because one was sent or because there is no node to ask.
 func (b *borrowedObject) suppressRequests() { b.requested = true }
 
+// setOwner records where a hold on the object is renewed.
+func (b *borrowedObject) setOwner(owner peerref.Ref) { b.owner = owner }
+
+// moveTo makes the object part of another job.
+func (b *borrowedObject) moveTo(j *job) { b.job = j }
+
 // allowRetry allows one more request for the outcome, and counts it.
 func (b *borrowedObject) allowRetry() {
 	b.requested = false
 	b.requests++
 }
 
-// upstreamFound notes that the object has a new upstream, which has not been asked for the outcome yet.
-func (b *borrowedObject) upstreamFound() ownertransfer.Action {
-	b.requested = false
+// upstreamFound notes that the object has a new upstream, at which its holds end. That node has not been asked for the outcome yet.
+func (b *borrowedObject) upstreamFound(owner peerref.Ref) ownertransfer.Action {
+	b.requested, b.owner = false, owner
 	return b.state.Apply(ownertransfer.ActorFound)
 }
 
 // borrow adds an object that a peer has named to the directory. If lent is set, the object is an argument of a forwarded task. The peer
-// then holds the object until it has that task's outcome, and sends the value without a request. If another job on this node has the object,
-// the two jobs share it. That happens to the code and the handles of durable actors, which return in new jobs.
+// then holds the object until it has that task's outcome, and sends the value without a request.
 func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership.Object {
-	if o := ro.dir.Lookup(oid); o != nil {
-		o.SharedAcrossJobs = true // the peer has checked that the job may use it
-		return o
-	}
 	f := newBorrowedObject(s.job, lent)
+	if f.setOwner(s.link.ownerOf(oid)); f.owner.Node == ro.id { // This node has freed the object, and the peer has a copy.
+		f.setOwner(s.link.ref())
+	}
 	if err := ro.dir.Create(&f.object, oid); err != nil {
 		panic("invariant: " + err.Error())
 	}
@@ -176,8 +188,7 @@ func (ro *remoteObjects) borrow(s *session, oid id.Object, lent bool) *ownership
 		x = &remoteObject{link: s.link}
 		ro.byID[oid] = x
 	}
-	x.object = &f.object
-	if !lent {
+	if x.object, x.lasting = &f.object, !lent; !lent {
 		ro.hold(oid)
 	}
 	ro.newlyBorrowed = append(ro.newlyBorrowed, &f.object)
@@ -205,10 +216,11 @@ func (ro *remoteObjects) adoptResult(t *task, index uint32, o *ownership.Object)
 		default:
 			return false
 		}
-		if creation {
-			ro.adoptHandle(o)
+		if t.from.link != nil || creation {
+			ro.stopReading(o, m)
 		} else {
 			ro.release(o.ID)
+			ro.lenders.release(o)
 		}
 	case *put: // a new owner has restored the value, and replays the task for another of its results
 		if t.from.conn != nil {
@@ -247,7 +259,7 @@ func (ro *remoteObjects) dropTemporaryHolds() {
 func (ro *remoteObjects) hold(oid id.Object) {
 	if x := ro.byID[oid]; !x.held {
 		x.held = true
-		ro.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: oid[:]})
+		ro.loop.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: oid[:], Reads: !x.lasting})
 	}
 }
 
@@ -277,14 +289,13 @@ func (ro *remoteObjects) requestFromOwner(o *ownership.Object) {
 const requestAgainMax = 10
 
 // requestAgain requests the outcome of a borrowed object again after no source has had its bytes, and reports whether it did. The owner no longer has
-// the bytes, but it may reconstruct them.
-func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, err error) bool {
+// the bytes if gone is set, but it may reconstruct them. Otherwise the link may be about to close, which gets one more attempt.
+func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, gone bool) bool {
 	f, ok := o.Producer.(*borrowedObject)
-	gone := errors.Is(err, transfer.ErrGone) || errors.Is(err, transfer.ErrSize)
-	// After any other error the link may be about to close. If the peer has lineage records, an ownership transfer then follows.
-	if !ok || f.requests == requestAgainMax || x.link.session == nil || !gone && !ro.peers.mayHaveRecords(x.link) {
+	if !ok || f.requests == requestAgainMax || x.link.session == nil || !gone && x.unreachable {
 		return false
 	}
+	x.unreachable = !gone
 	ro.dir.MarkLost(o)
 	ro.dir.Drop(o) // the object has no producer on this node
 	f.allowRetry()
@@ -294,6 +305,10 @@ func (ro *remoteObjects) requestAgain(o *ownership.Object, x *remoteObject, err 
 
 // onOwnerResult handles the outcome of a borrowed object.
 func (ro *remoteObjects) onOwnerResult(s *session, m *mobulav1.Result) error {
+	return ro.peering.acceptOutcome(ro, s, m)
+}
+
+func (ro *remoteObjects) acceptOutcome(s *session, m *mobulav1.Result) error {
 	oid, err := id.ObjectFromBytes(m.GetObjectId())
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
@@ -310,9 +325,18 @@ func (ro *remoteObjects) onOwnerResult(s *session, m *mobulav1.Result) error {
 	if err != nil {
 		return err
 	}
+	for _, r := range v.Refs {
+		if inner, ok := r.Producer.(*borrowedObject); ok && inner.job.isNodeJob() && r.Value() == nil {
+			inner.moveTo(f.job)
+		}
+	}
+	if x := ro.byID[oid]; x != nil && x.lasting && x.link == s.link && f.owner.Known() && f.owner.Node != s.link.node && isLossError(v) {
+		ro.renewer.bypass(x, errorvalue.Decode(v.Encoded))
+		return nil
+	}
 	if v.Stored {
-		if f.reborrows > 0 && f.state.AwaitsOwner() {
-			return nil // The peer may expect the bytes to be on this node. The outcome is requested again once a peer has lent the object.
+		if f.renewing && !v.AtSender {
+			return nil // The peer may expect the bytes to be on this node. The outcome is requested again once the hold is renewed.
 		}
 		if f.state.Apply(ownertransfer.CopyFound) == ownertransfer.UseCopy {
 			ro.track(s.link, o)
@@ -393,6 +417,7 @@ func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 	var due []*ownership.Object
 	for _, oid := range ro.objectsAt(l) {
 		o, x := ro.dir.Lookup(oid), ro.byID[oid]
+		from := copySources{lost: l, peers: ro.locations.copiesOf(x.object)}
 		if o == x.object && ro.locations.replaceUpstream(o) {
 			x.primaryLost = cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause))
 			continue
@@ -404,7 +429,7 @@ func (ro *remoteObjects) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 		if o == nil || o.Value() != nil && !o.Value().Stored { // an inline value is local, and the loss of an actor is handled separately
 			continue
 		}
-		if ro.reconstruction.objectLost(o, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause))) {
+		if ro.reconstruction.objectLost(o, cmp.Or(x.primaryLost, lostWithNodeError(o, l, cause)), from) {
 			due = append(due, o)
 		}
 	}
@@ -440,6 +465,7 @@ func (ro *remoteObjects) sendResultNow(s *session, o *ownership.Object, sequence
 	if len(v.Refs) > 0 {
 		ro.lineageRecords.persist(s.link, v.Refs)
 		ro.actors.announceAliases(s.link, v.Refs)
+		ro.announceOwners(s.link, v.Refs...)
 	}
 	ro.loop.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
 	if sequence == 0 {
@@ -449,7 +475,7 @@ func (ro *remoteObjects) sendResultNow(s *session, o *ownership.Object, sequence
 		ro.spillback.reportCapacity(s, t.tmpl, false)
 	}
 	if ro.actors.get(o.ID.Task()) != nil {
-		ro.releaseLenderIfUnused(o) // the peer now has its own hold on this node
+		ro.lenders.releaseIfUnused(o) // the peer now has its own hold on this node
 	} else if _, ok := o.Producer.(*item); !ok && !v.Stored && len(v.Refs) == 0 && o.HeldBy(s.id) > 0 {
 		if err := ro.dir.Release(o, s.id); err != nil { // the peer has the whole value
 			panic("invariant: " + err.Error())

@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"errors"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -99,12 +100,14 @@ func (ro *remoteObjects) pullDone(o *ownership.Object, refused *mobulav1.ErrorVa
 	x.failure = nil // the next caller of pull tries again
 }
 
-// madeLocal drops the hold on an object whose bytes have arrived.
+// madeLocal drops the hold on an object whose bytes have arrived, unless that hold is lasting.
 func (ro *remoteObjects) madeLocal(o *ownership.Object) {
 	if f, ok := o.Producer.(*borrowedObject); ok {
 		f.pulled = true
+		ro.stopReading(o, f)
+	} else {
+		ro.release(o.ID)
 	}
-	ro.release(o.ID)
 	ro.reconstruction.becameLocal(o)
 }
 
@@ -120,7 +123,8 @@ func (ro *remoteObjects) upstreamOf(o *ownership.Object) *link {
 // again. The owner reconstructs the value.
 func (ro *remoteObjects) upstreamFailed(o *ownership.Object, err error) {
 	x, err := ro.byID[o.ID], cmp.Or(err, transfer.ErrGone)
-	if !o.Live() || ro.requestAgain(o, x, err) { // If the object was just freed, its effect removes the record.
+	gone := errors.Is(err, transfer.ErrGone) || errors.Is(err, transfer.ErrSize)
+	if !o.Live() || ro.requestAgain(o, x, gone) { // If the object was just freed, its effect removes the record.
 		return
 	}
 	e := x.primaryLost
@@ -128,13 +132,17 @@ func (ro *remoteObjects) upstreamFailed(o *ownership.Object, err error) {
 		ro.log.Warn("cannot pull an object from another node", "object", o.ID, "node", x.link.node, "error", err)
 		e = pullFailedError(o.ID, x.link, err)
 	}
-	ro.reconstructOrFail(x, e)
+	var from copySources
+	if x.primaryLost != nil || gone { // Otherwise a search would find the same unreachable copy again.
+		from.lost = x.link
+	}
+	ro.reconstructOrFail(x, e, from)
 }
 
 // reconstructOrFail drops the hold on an object that its upstream cannot provide. The object is reconstructed, or fails with e.
-func (ro *remoteObjects) reconstructOrFail(x *remoteObject, e *mobulav1.ErrorValue) {
+func (ro *remoteObjects) reconstructOrFail(x *remoteObject, e *mobulav1.ErrorValue, from copySources) {
 	ro.release(x.object.ID)
-	if ro.reconstruction.objectLost(x.object, e) {
+	if ro.reconstruction.objectLost(x.object, e, from) {
 		ro.reconstruction.reconstruct([]*ownership.Object{x.object})
 	}
 }

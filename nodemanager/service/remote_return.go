@@ -1,6 +1,8 @@
 package service
 
 import (
+	"cmp"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -10,10 +12,12 @@ import (
 // whether it did. The owner may run the task elsewhere, so local waiters must get the outcome from the owner.
 func (ro *remoteObjects) returnResult(t *task, o *ownership.Object, failure []byte) bool {
 	switch l := t.from.link; {
-	case l == nil || l.session == nil || o.Value() != nil:
+	case l == nil || o.Value() != nil:
 		return false
 	case o.Producer != t: // The task has reached this node a second time, and its other copy has taken the result.
 		return false
+	case l.session == nil:
+		return ro.peering.returnUnlinked(ro.renewer, l, t, o, failure)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return ro.peering.returnTask(ro, l, t, o, failure)
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.whyReturned(failure) != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED:
@@ -66,8 +70,9 @@ func (ro *remoteObjects) withdrawResult(l *link, t *task, o *ownership.Object, f
 
 // borrowResult makes a result a borrowed object, and holds it at the peer.
 func (ro *remoteObjects) borrowResult(l *link, t *task, o *ownership.Object) {
-	o.Producer = &borrowedObject{job: t.tmpl.job}
+	o.Producer = &borrowedObject{job: t.tmpl.job, owner: cmp.Or(ro.ownerElsewhere(o), l.ref())}
 	ro.track(l, o)
+	ro.byID[o.ID].lasting = ro.lenders.linkOf(o) == nil
 	ro.hold(o.ID)
 }
 

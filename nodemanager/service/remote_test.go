@@ -231,7 +231,7 @@ func TestThePutsOfALostNodesTasksAreLost(t *testing.T) {
 	x := w.put(value("x"))
 	w.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("a ref", x)}})
 	d.result(c, 0)
-	there.cut()
+	there.lose()
 	here.alone()
 	d.get(x)
 	r := expect[*mobulav1.Result](d)

@@ -178,7 +178,7 @@ func (ar *actorResolver) giveHandle(s *session, aid id.Actor, r *mobulav1.Reply,
 }
 
 // findAtOwner asks an actor's owner for the handle, because a route through the owner survives the loss of the node that runs the actor.
-// If the owner of a detached actor does not answer, it asks the node that runs the actor. asked is false if there was no peer to ask, for
+// If the owner does not answer, it asks the node that runs the actor. asked is false if there was no peer to ask, for
 // example because this node is the owner.
 func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav1.ActorRecord, q *mobulav1.GetActor, r *mobulav1.Reply) (asked bool, err error) {
 	for _, ref := range []*mobulav1.NodeRef{a.GetHome(), a.GetNode()} {
@@ -186,7 +186,7 @@ func (ar *actorResolver) findAtOwner(ctx context.Context, s *session, a *mobulav
 		if malformed != nil || node == ar.id && ref.GetEpoch() != ar.cfg.Epoch {
 			continue
 		}
-		if node == ar.id || ar.cfg.Network == nil || asked && (!outlivesDriver(a) || string(node[:]) == string(a.GetHome().GetNodeId())) {
+		if node == ar.id || ar.cfg.Network == nil || asked && string(node[:]) == string(a.GetHome().GetNodeId()) {
 			break
 		}
 		failed := ar.peering.askForActor(ar, ctx, s, node, q, r)

@@ -71,14 +71,13 @@ func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.
 	options := found.GetTemplate().GetOptions()
 	if b.found = found; options.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED {
 		b.name = name
-		l.noteBorrowedRef()
 	}
 	if ar.remote.get(o.ID) != nil {
 		return
 	}
-	action := b.upstreamFound()
-	ar.remote.track(l, o)
-	ar.remote.hold(o.ID)
+	action := b.upstreamFound(l.ref())
+	ar.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
+	ar.remote.trackLent(l, o, true)
 	ar.remote.requestFromOwner(o)
 	if action == ownertransfer.KillActor {
 		ar.remoteActors.killAt(l, o.ID.Task())

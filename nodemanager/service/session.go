@@ -24,6 +24,7 @@ type session struct {
 	readsFiles bool // the client can map spilled values
 	unpins     bool // the client sends one Unpin for every pin
 	goodbye    bool // the client has announced that it closes the session
+	jobEnded   bool // a peer has done so because the job has ended there
 
 	noDescriptors bool // the client cannot receive descriptors, and this node is portable or simulated
 
@@ -99,7 +100,7 @@ func (s *session) forgetTemplate(t *template) { delete(s.sent, t.number) }
 // onGoodbye notes that the client closes the session. It returns io.EOF, which stops the reading of frames.
 func (s *session) onGoodbye(m *mobulav1.Goodbye) error {
 	s.goodbye, s.failure = true, activity.Shorten(m.GetError().GetMessage(), activityTextMax)
-	s.exitStatusUnknown = m.GetExitStatusUnknown()
+	s.exitStatusUnknown, s.jobEnded = m.GetExitStatusUnknown(), m.GetReason() == jobHasEnded
 	return io.EOF
 }
 

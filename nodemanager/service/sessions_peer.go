@@ -37,6 +37,9 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 	err := ss.peers.checkChannel(l)
 	switch {
 	case err != nil:
+	case jid == id.Job{}:
+		ss.peers.attachNodeLink(s, l)
+		return nil
 	case j != nil && j.acceptsLink(h, from.node == ss.id):
 		j.receiveProgram(executable)
 		ss.addLink(s, j, h)

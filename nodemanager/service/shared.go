@@ -15,6 +15,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/internal/telemetry"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
@@ -71,6 +72,7 @@ type limits struct {
 	lost      time.Duration // see lostGrace
 	barrier   time.Duration // see barrierTimeout
 	transfer  time.Duration // see transferTimeout
+	settle    time.Duration // how long the holds of a dead node stay at most: two leases
 	reserve   time.Duration // see reserveTimeout
 	spread    time.Duration // see spreadWait
 	peer      time.Duration // see stateapi.PeerTimeout
@@ -89,7 +91,7 @@ func newLimits(cfg Config) limits {
 		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000, backlog: backlogMax,
 		claim: answer, answer: answer, refusal: refusalLifetime, cancel: cancelGrace, interrupt: interruptGrace, lost: lostGrace,
 		barrier: barrierTimeout, transfer: transferTimeout + cfg.ExtraLease, reserve: reserveTimeout, spread: spreadWait, waitCheck: waitCheckInterval,
-		hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,
+		settle: 2 * (lease.Shortest + cfg.ExtraLease), hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,
 	}
 	if cfg.adjustLimits != nil {
 		cfg.adjustLimits(&l)

@@ -152,6 +152,9 @@ func (sb *spillback) templateNumber(l *link, t *template) uint32 {
 	number := l.assignNumber(t)
 	m := proto.CloneOf(t.frame)
 	m.Id = number
+	if t.code != nil {
+		sb.remote.announceOwners(l, t.code)
+	}
 	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_TEMPLATE, m)
 	return number
 }
@@ -171,6 +174,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	m.Sequence, m.Template, m.CallSite, m.Parent = l.sequence, sb.templateNumber(l, t.tmpl), 0, 0
 	m.OutlivesDriver, m.Attempts = !t.StopsWithDriver(), nil
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		t.actor().noteAway(true)
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
 	} else if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 {
 		m.Attempts = sb.lifecycle.Routing().Attempts(&t.Task)
@@ -187,6 +191,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	}
 	sb.tracing.onForward(l, t, m)
 	l.sentBytes, l.sentCount = l.sentBytes+uint64(m.SizeVT()), l.sentCount+1
+	sb.remote.announceOwners(l, t.refs...)
 	sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_SUBMIT, m)
 	for _, o := range t.refs[:t.Args] {
 		switch x := sb.remote.get(o.ID); {
@@ -369,13 +374,16 @@ func (sb *spillback) nodeLost(l *link, cause *mobulav1.ErrorValue) {
 	l.dropForwarded(sb.dir)
 }
 
+// jobHasEnded is the reason in the Goodbye of a link whose job has ended.
+const jobHasEnded = "the job has ended"
+
 // endJob fails the forwarded tasks of a job that has finished, and says goodbye to its peers.
 func (sb *spillback) endJob(j *job) {
 	for _, l := range j.links {
 		sb.lifecycle.FailForwarded(&j.Job, l.tasks(), sb.loop.now())
 		sb.loop.applyLifecycleEffects()
 		if l.session != nil {
-			sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "the job has ended"})
+			sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: jobHasEnded})
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (sb *spillback) decline(t *task, why string) {
 // declineWith returns a forwarded task to its owner with an error.
 func (sb *spillback) declineWith(t *task, e *mobulav1.ErrorValue) {
 	if a := t.actor(); a != nil && t.returnable() && declines(e) {
-		a.leaveDeathToPeer() // The actor will be created elsewhere.
+		a.decline()
 		sb.actors.remove(a.id, a)
 	}
 	sb.tasks.fail(t, e)

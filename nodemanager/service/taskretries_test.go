@@ -69,7 +69,7 @@ func TestRetriesAndReconstructionsShareTheirLimit(t *testing.T) {
 	e := far.executesAttempt(c, 2)
 	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
 	d.result(c, 0)
-	there.cut()
+	there.lose()
 	here.alone()
 	d.get(c.object(0))
 	if e := errorvalue.Decode(expect[*mobulav1.Result](d).GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST {

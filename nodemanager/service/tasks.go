@@ -350,7 +350,7 @@ func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	ts.history.add(t, last, ran)
 	ts.activity.onFinished(t)
 	ts.reconstruction.taskFinished(t)
-	if t.tmpl.job.driverLink != nil && !t.forwardedHere() {
+	if len(t.tmpl.job.links) > 0 && !t.forwardedHere() && t.tmpl.job.mayOutliveNode(t) {
 		ts.lineageRecords.taskFinished(t)
 	}
 	t.stopTimer()

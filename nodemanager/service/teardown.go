@@ -71,8 +71,9 @@ func (n *Node) sessionEnded(s *session, err error) {
 		}
 		n.adopter.sessionGone(s)
 		n.answers.sessionGone(s)
-		mayHaveRecords := n.peers.mayHaveRecords(s.link)
-		if !mayHaveRecords { // Otherwise the ownership transfer may need the holds, and drops them afterwards.
+		if s.link != nil {
+			n.peering.keepHolds(n.keeper, s)
+		} else {
 			n.templates.sessionGone(s)
 			n.dir.SessionGone(s.id)
 		}
@@ -83,7 +84,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 		}
 		switch w := s.worker; {
 		case s.link != nil:
-			n.cluster.linkEnded(s.link, mayHaveRecords, err)
+			n.cluster.linkEnded(s.link, err)
 			n.streams.readerGone(s)
 		case w == nil:
 			n.streams.readerGone(s) // Peers must be told before the end of the job closes its links.
@@ -107,9 +108,9 @@ func (n *Node) sessionEnded(s *session, err error) {
 	})
 }
 
-// linkEnded handles the loss of the link to a peer. The ownership transfer begins first, so that it can claim the objects that the peer owned.
-// Then the forwarded tasks are retried, and the results that were stored on the peer are reconstructed.
-func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
+// linkEnded handles the loss of the link to a peer. The renewal of this node's holds there begins first. Then the forwarded tasks are retried,
+// and the results that were stored on the peer are reconstructed.
+func (n *Node) linkEnded(l *link, err error) {
 	j, s := l.job, l.session
 	l.onClosed()
 	n.peers.backOff(j, l.node)
@@ -117,20 +118,12 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		close(answer)
 	}
 	cause := l.lost(err)
-	if l.saidGoodbye = s.goodbye; s.goodbye {
+	if l.saidGoodbye, l.jobEnded = s.goodbye, s.jobEnded; s.goodbye {
 		l.SetShutDown()
 	}
-	for _, a := range actorsAt(l) {
-		a.noteHostLost(l)
-	}
-	n.fencer.nodeLost(l)
-	n.fencer.expectTakeover(l)
-	if mayHaveRecords {
-		n.ownerTransfers.begin(l, s, cause)
-	} else {
-		n.ownerTransfers.searchDetached(l, cause)
-		n.reborrower.linkEnded(l, cause)
-	}
+	n.hosts.linkEnded(l, cause)
+	n.handover.linkEnded(l)
+	n.renewer.linkEnded(l, cause)
 	n.locator.linkEnded(l)
 	n.specs.linkEnded(l)
 	n.router.linkEnded(l, cause)
@@ -164,12 +157,14 @@ func (n *Node) objectFreed(o *ownership.Object) {
 		n.remote.release(o.ID)
 		n.reconstruction.becameLocal(o)
 	}
+	if n.lenders.linkOf(o) != nil {
+		n.lenders.release(o)
+	}
 	n.router.handleFreed(o)
 	n.actors.forgetAlias(o)
 	switch m := o.Producer.(type) {
 	case *task:
 		if m.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && o == m.object() {
-			n.remote.releaseLender(o)
 			n.actors.handleDropped(m.actor())
 			if m.actor() == nil { // A constructor that was refused may have adopted the handle of a remote actor.
 				n.remoteActors.handleFreed(o)

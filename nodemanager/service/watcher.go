@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -21,6 +22,8 @@ type nodeWatcher struct {
 	peers   *peerLinks
 	durable *durableActors
 	groups  *groupDirectory
+	settler *deathSettler
+	renewer *holdRenewer
 }
 
 // run watches the nodes until this node closes, and opens the watch again whenever it fails.
@@ -44,7 +47,7 @@ func (nw *nodeWatcher) watch(progress func()) error {
 	if err != nil {
 		return err
 	}
-	listed := make(map[id.Node]bool) // the nodes that had a record when the watch began
+	var events []*mobulav1.RecordEvent // The records that exist when the watch begins are handled together.
 	for synced := false; ; {
 		m, err := stream.Recv()
 		if err != nil {
@@ -54,32 +57,40 @@ func (nw *nodeWatcher) watch(progress func()) error {
 			return errors.New("the control plane has closed the watch, because this node read it too slowly")
 		}
 		progress()
-		epochEnded := false // If a node has died or restarted, durable actors may be ownerless.
-		for _, e := range m.GetEvents() {
-			r := e.GetRecord().GetNode()
-			dead := r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD
-			var node id.Node
-			if copy(node[:], e.GetKey().GetId()); !synced {
-				listed[node] = true
-			}
-			nw.loop.locked(func() { nw.groups.onNodeRecord(node, r) })
-			if e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
-				nw.loop.locked(func() { nw.peers.forgetDeaths(func(other id.Node) bool { return other == node }) })
-			} else if dead || r.GetRef().GetEpoch() > 1 {
-				nw.loop.locked(func() { nw.peers.onNodeRecord(r) })
-			}
-			if dead && synced {
-				nw.loop.locked(func() { nw.warnDrivers(r) })
-			}
-			epochEnded = epochEnded || dead || r.GetRef().GetEpoch() > 1
+		if events = append(events, m.GetEvents()...); synced || m.GetSynced() {
+			nw.loop.locked(func() { nw.apply(events, !synced) })
+			events, synced = nil, true
 		}
-		if epochEnded {
-			nw.loop.locked(func() { nw.loop.goBackground(nw.durable.claimAllOwnerless) })
+	}
+}
+
+// apply handles changes of the table of nodes. If complete is set, they list all records.
+func (nw *nodeWatcher) apply(events []*mobulav1.RecordEvent, complete bool) {
+	records, epochEnded := make(map[id.Node]*mobulav1.NodeRecord), false
+	for _, e := range events {
+		var node id.Node
+		copy(node[:], e.GetKey().GetId())
+		r := e.GetRecord().GetNode()
+		nw.groups.onNodeRecord(node, r)
+		if records[node] = r; e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
+			nw.peers.forgetDeaths(func(other id.Node) bool { return other == node })
+		} else if deaths.Through(r) > 0 {
+			nw.peers.onNodeRecord(r)
+			epochEnded = true
 		}
-		if !synced && m.GetSynced() {
-			synced = true
-			nw.loop.locked(func() { nw.peers.forgetDeaths(func(node id.Node) bool { return !listed[node] }) })
+		if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD && !complete {
+			nw.warnDrivers(r)
 		}
+	}
+	if complete {
+		nw.peers.forgetDeaths(func(node id.Node) bool { return records[node] == nil })
+	}
+	if epochEnded {
+		nw.renewer.onDeath()
+	}
+	nw.settler.onNodeRecords(records, complete)
+	if epochEnded { // Durable actors may be ownerless.
+		nw.loop.goBackground(nw.durable.claimAllOwnerless)
 	}
 }
 

@@ -4,14 +4,15 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
-	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/keystore"
+	"github.com/mobula-dev/mobula/internal/lease"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -20,7 +21,8 @@ import (
 //
 //   - The control plane has declared the supervisor's node dead.
 //   - That node answers, and has no such worker.
-//   - The node that has created the actor has recorded its death, and the fence that it has written before is complete (ADR 18).
+//   - That node has recorded the actor's death. Or another node has recorded a kill more than a lease ago, so that the supervisor's node has
+//     either got the kill or has lost its lease.
 func hasExited(ctx context.Context, host httproute.Host, sup submission.Supervisor) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -41,8 +43,18 @@ func hasExited(ctx context.Context, host httproute.Host, sup submission.Supervis
 		_ = killSupervisor(ctx, host, fromHex(sup.Actor)) // The caller tries again.
 		return false
 	}
-	fences, err := keystore.New(host.Control, keyspace.Fences).Versions(ctx, sup.Host.Node+"/")
-	return err == nil && len(fences) == 0
+	byHost := bytes.Equal(found.GetActor().GetCause().GetNode().GetNodeId(), fromHex(sup.Host.Node))
+	return byHost || time.Since(time.Unix(0, found.GetActor().GetEndedUnixNs())) > leaseOf(node)+lease.Margin
+}
+
+// leaseOf returns the lease in the record of a node, which may be nil.
+func leaseOf(node *mobulav1.NodeRecord) time.Duration {
+	for _, l := range node.GetLabels() {
+		if d, err := lease.Parse(l.GetValue()); l.GetName() == lease.Label && err == nil {
+			return d
+		}
+	}
+	return lease.Default
 }
 
 // findWorker asks a supervisor's node whether the supervisor's process runs.

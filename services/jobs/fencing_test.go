@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/keystore"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
@@ -58,8 +57,8 @@ func addSupervisors(t *testing.T, s *service, names ...string) (*fakeNode, *mobu
 
 func TestASupervisorHasExitedOnlyWithAProof(t *testing.T) {
 	t.Parallel()
-	s, control := newService(t)
-	node, ref := addSupervisors(t, s, "a")
+	s, _ := newService(t)
+	node, ref := addSupervisors(t, s, "a", "b")
 	sup := submission.Supervisor{Actor: hex.EncodeToString(idOf(1)), Host: ownerOf(ref), PID: 7}
 	want := func(exited bool, when string) {
 		t.Helper()
@@ -72,12 +71,12 @@ func TestASupervisorHasExitedOnlyWithAProof(t *testing.T) {
 	want(false, "its process runs")
 	node.workers, node.missing = nil, []*mobulav1.MissingNode{{NodeId: ref.GetNodeId()}}
 	want(false, "its node does not answer")
-	crashed := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED}
+	crashed := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Node: ref}
 	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{ActorId: idOf(1), Incarnation: 1, Cause: crashed}}})
-	want(true, "the actor is dead, and no fence is open")
-	_, err := keystore.New(control, keyspace.Fences).Put(t.Context(), sup.Host.Node+"/1", nil, keystore.Any)
-	must(t, err)
-	want(false, "a fence is open")
+	want(true, "its node has recorded its death")
+	sup.Actor = hex.EncodeToString(idOf(2))
+	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: idOf(2), NoRestart: true}}})
+	want(false, "a kill is on its way")
 	mustApply(t, s, &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: ref, Cause: crashed}}})
 	want(true, "its node is dead")
 }

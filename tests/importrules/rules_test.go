@@ -94,7 +94,7 @@ func servicesStayOutside(m *module) []string {
 // pureDirs hold state machines and models that take events in and give effects out.
 var pureDirs = []string{
 	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler", "nodemanager/resource",
-	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
+	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan",
 	"services/jobs/submission", "services/gateway/internal/resume", "services/autoscaler/decision", "internal/smallsort", "internal/accelerator",
 	"internal/keyspace",

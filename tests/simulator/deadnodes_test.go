@@ -46,10 +46,10 @@ func TestADeadNodeChangesNothing(t *testing.T) {
 		"a command arrives after the death of its sender": {
 			deployed, scenario.Fault{Kind: scenario.CutServers, Trigger: 2, Node: 3, Duration: long}, commandOfDeadNode,
 		},
-		"a dead creator sees its links close": {deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 2}, commandOfDeadNode},
+		"a dead creator sees its links close": {deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 2}, helloOfDeadNode},
 		"a dead host sees its workers exit":   {deployed, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 7, Node: 3}, commandOfDeadNode},
 		"a dead node opens a link": {
-			forwarding, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 1, Delay: 90 * time.Millisecond, Node: 1}, helloOfDeadNode,
+			forwarding, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 1, Delay: 99 * time.Millisecond, Node: 1}, helloOfDeadNode,
 		},
 		"a dead node accepts a link": {
 			forwarding, scenario.Fault{Kind: scenario.DeclareDead, Trigger: 1, Delay: 100 * time.Millisecond, Node: 2}, welcomeOfDeadNode,

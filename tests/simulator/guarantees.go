@@ -8,7 +8,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// This file restates the table of guarantees in docs/internals/simulator.md. Its functions return a reason that allows a loss, or "".
+// This file restates the table of guarantees in docs/clusters/failures.md. Its functions return a reason that allows a loss, or "".
 // A reason depends only on what the program and the faults have done. It never depends on the route that a ref or a call has taken.
 
 // commitTime is how long a record may take to be committed in the background, while nothing disturbs the control plane.
@@ -254,8 +254,13 @@ func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 		if reason := h.reasonToDie(actor); reason != "" && (slices.Contains(deadKinds, kind) || len(actor.runs) == 0) {
 			return reason
 		}
-		interruptions := h.deaths(actor)
-		for _, host := range h.hosts(actor) {
+		// A call may also wait on a host that is lost while it restarts the actor.
+		interruptions := h.deaths(actor) + count(actor.received, func(p *process) bool { return p.end == crashed && p.node.isLost() })
+		hosts := h.hosts(actor)
+		if slices.ContainsFunc(h.hops(x), func(hop hop) bool { return hop.to == actor.owner() }) && !slices.Contains(hosts, actor.owner()) {
+			hosts = append(hosts, actor.owner()) // The owner keeps the calls until the actor has started.
+		}
+		for _, host := range hosts {
 			if h.cutOff(x.owner(), host) && slices.Contains(interruptedKinds, kind) {
 				return "the caller is cut off from the actor"
 			}

@@ -17,6 +17,9 @@ func (h *history) hasLostCreator(x *work) bool {
 		return false
 	}
 	p := r.process
+	if p.node.isLost() && x.op.Kind == scenario.Actor {
+		return true
+	}
 	died := p.end == crashed || p.killed || p.end == byNode
 	if in := r.incarnation; in != nil {
 		return died && (in.ended == 0 || in.ended == p.exited) || in.ended != 0 && (x.op.Kind == scenario.Group || in.actor.kills > 0 || in.actor.abandoned != "")

@@ -671,6 +671,64 @@ func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32, 0}
 }
 
+// What the node claims.
+type ClaimActor_Kind int32
+
+const (
+	// Not set. The command is malformed.
+	ClaimActor_KIND_UNSPECIFIED ClaimActor_Kind = 0
+	// The node is about to run the constructor of an incarnation that has not started anywhere.
+	ClaimActor_KIND_HOST ClaimActor_Kind = 1
+	// The node has declined that constructor, and gives the actor back to its owner. Or the node is the owner, has dropped the
+	// handle, and leaves the actor to its host.
+	ClaimActor_KIND_RELEASE ClaimActor_Kind = 2
+	// The node becomes the owner. The record's owner must be dead, or be the previous owner that the command names.
+	ClaimActor_KIND_OWN ClaimActor_Kind = 3
+)
+
+// Enum value maps for ClaimActor_Kind.
+var (
+	ClaimActor_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_HOST",
+		2: "KIND_RELEASE",
+		3: "KIND_OWN",
+	}
+	ClaimActor_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"KIND_HOST":        1,
+		"KIND_RELEASE":     2,
+		"KIND_OWN":         3,
+	}
+)
+
+func (x ClaimActor_Kind) Enum() *ClaimActor_Kind {
+	p := new(ClaimActor_Kind)
+	*p = x
+	return p
+}
+
+func (x ClaimActor_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ClaimActor_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_controlplane_proto_enumTypes[10].Descriptor()
+}
+
+func (ClaimActor_Kind) Type() protoreflect.EnumType {
+	return &file_mobula_v1_controlplane_proto_enumTypes[10]
+}
+
+func (x ClaimActor_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ClaimActor_Kind.Descriptor instead.
+func (ClaimActor_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34, 0}
+}
+
 // RecordKey is the key of a record, or a prefix of keys.
 type RecordKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2028,7 +2086,11 @@ type Will struct {
 	// An encoded Template, which many submissions share.
 	Template []byte `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
 	// The objects that it refers to, 20 bytes each. For a submission, the first id identifies its template.
-	Needs         []byte `protobuf:"bytes,4,opt,name=needs,proto3" json:"needs,omitempty"`
+	Needs []byte `protobuf:"bytes,4,opt,name=needs,proto3" json:"needs,omitempty"`
+	// For a submission: its job, 16 bytes.
+	JobId []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The owners of the objects in `needs` that other nodes own.
+	Owners        []*ObjectsAt `protobuf:"bytes,6,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2087,6 +2149,20 @@ func (x *Will) GetTemplate() []byte {
 func (x *Will) GetNeeds() []byte {
 	if x != nil {
 		return x.Needs
+	}
+	return nil
+}
+
+func (x *Will) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+func (x *Will) GetOwners() []*ObjectsAt {
+	if x != nil {
+		return x.Owners
 	}
 	return nil
 }
@@ -2796,6 +2872,7 @@ type Command struct {
 	//	*Command_AnswerGroup
 	//	*Command_KeepGroup
 	//	*Command_RemoveGroup
+	//	*Command_ClaimActor
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3079,6 +3156,15 @@ func (x *Command) GetRemoveGroup() []byte {
 	return nil
 }
 
+func (x *Command) GetClaimActor() *ClaimActor {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ClaimActor); ok {
+			return x.ClaimActor
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -3215,6 +3301,11 @@ type Command_RemoveGroup struct {
 	RemoveGroup []byte `protobuf:"bytes,27,opt,name=remove_group,json=removeGroup,proto3,oneof"`
 }
 
+type Command_ClaimActor struct {
+	// Names the node that starts or owns an actor.
+	ClaimActor *ClaimActor `protobuf:"bytes,30,opt,name=claim_actor,json=claimActor,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Kind() {}
 
 func (*Command_DrainNode) isCommand_Kind() {}
@@ -3266,6 +3357,8 @@ func (*Command_AnswerGroup) isCommand_Kind() {}
 func (*Command_KeepGroup) isCommand_Kind() {}
 
 func (*Command_RemoveGroup) isCommand_Kind() {}
+
+func (*Command_ClaimActor) isCommand_Kind() {}
 
 // RegisterNode starts an epoch of a node. If an older epoch of the node is still alive, it dies: its jobs fail and its actors are dead.
 type RegisterNode struct {
@@ -4051,7 +4144,7 @@ type PutKey struct {
 	Condition PutKey_Condition `protobuf:"varint,4,opt,name=condition,proto3,enum=mobula.v1.PutKey_Condition" json:"condition,omitempty"`
 	// The version for CONDITION_VERSION.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	// Whether the write may exceed StateLimits.key_bytes by up to 1 MiB. It is for fences.
+	// Whether the write may exceed StateLimits.key_bytes by up to 1 MiB. Nodes no longer set it.
 	UseReserve    bool `protobuf:"varint,6,opt,name=use_reserve,json=useReserve,proto3" json:"use_reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4193,6 +4286,88 @@ func (x *DeleteKey) GetVersion() uint64 {
 	return 0
 }
 
+// ClaimActor changes which node an actor's record names. It is refused if the actor is dead.
+type ClaimActor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The actor, 16 bytes.
+	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// What the node claims.
+	Kind ClaimActor_Kind `protobuf:"varint,2,opt,name=kind,proto3,enum=mobula.v1.ClaimActor_Kind" json:"kind,omitempty"`
+	// The node that makes the claim.
+	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	// With KIND_HOST: the incarnation.
+	Incarnation uint32 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// With KIND_OWN: the node that has sent the constructor, and has died or has released the actor.
+	PreviousOwner *NodeRef `protobuf:"bytes,5,opt,name=previous_owner,json=previousOwner,proto3" json:"previous_owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimActor) Reset() {
+	*x = ClaimActor{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimActor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimActor) ProtoMessage() {}
+
+func (x *ClaimActor) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimActor.ProtoReflect.Descriptor instead.
+func (*ClaimActor) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *ClaimActor) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *ClaimActor) GetKind() ClaimActor_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return ClaimActor_KIND_UNSPECIFIED
+}
+
+func (x *ClaimActor) GetNode() *NodeRef {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *ClaimActor) GetIncarnation() uint32 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *ClaimActor) GetPreviousOwner() *NodeRef {
+	if x != nil {
+		return x.PreviousOwner
+	}
+	return nil
+}
+
 // InheritActor is an ownership transfer. It starts the next incarnation of an actor that ran on its owner node, after that node was lost.
 // The result has the incarnation. A refusal names the actor if no node can take it over.
 type InheritActor struct {
@@ -4213,7 +4388,7 @@ type InheritActor struct {
 
 func (x *InheritActor) Reset() {
 	*x = InheritActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4400,7 @@ func (x *InheritActor) String() string {
 func (*InheritActor) ProtoMessage() {}
 
 func (x *InheritActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4413,7 @@ func (x *InheritActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
 func (*InheritActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *InheritActor) GetActorId() []byte {
@@ -4287,7 +4462,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4474,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4487,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -4333,7 +4508,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4520,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4533,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -4381,7 +4556,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4393,7 +4568,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4406,7 +4581,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -4456,7 +4631,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4643,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4656,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -4572,7 +4747,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4584,7 +4759,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4597,7 +4772,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -4624,7 +4799,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4811,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4824,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -4697,7 +4872,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +4884,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +4897,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -4766,7 +4941,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4778,7 +4953,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4791,7 +4966,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -4819,7 +4994,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5006,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5019,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -4867,7 +5042,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4879,7 +5054,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4892,7 +5067,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -4924,7 +5099,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +5111,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +5124,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -4990,7 +5165,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5002,7 +5177,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5015,7 +5190,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -5073,7 +5248,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +5260,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +5273,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -5182,7 +5357,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5369,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5382,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -5249,7 +5424,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5261,7 +5436,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5274,7 +5449,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -5300,7 +5475,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5487,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5500,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -5371,7 +5546,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5558,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5571,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -5499,7 +5674,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5511,7 +5686,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5524,7 +5699,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -5549,7 +5724,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5736,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5749,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -5609,7 +5784,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5796,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5809,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -5661,7 +5836,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5848,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5861,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -5732,7 +5907,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5919,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5932,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -5812,7 +5987,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5999,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +6012,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -5938,7 +6113,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5950,7 +6125,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5963,7 +6138,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -6102,7 +6277,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6114,7 +6289,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6127,7 +6302,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -6155,7 +6330,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6167,7 +6342,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6180,7 +6355,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -6201,7 +6376,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6388,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6401,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -6249,7 +6424,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6261,7 +6436,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6274,7 +6449,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -6304,7 +6479,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6316,7 +6491,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6329,7 +6504,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -6370,7 +6545,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6382,7 +6557,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6395,7 +6570,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -6462,7 +6637,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6474,7 +6649,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6487,7 +6662,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -6530,7 +6705,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6542,7 +6717,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6555,7 +6730,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -6604,7 +6779,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6616,7 +6791,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6629,7 +6804,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -6677,7 +6852,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6689,7 +6864,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6702,7 +6877,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -6744,7 +6919,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6756,7 +6931,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6769,7 +6944,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -6790,7 +6965,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6802,7 +6977,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6815,7 +6990,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -6838,7 +7013,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6850,7 +7025,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6863,7 +7038,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -6907,7 +7082,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6919,7 +7094,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6932,7 +7107,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -7006,14 +7181,18 @@ type BeatRequest struct {
 	// Its free resources, by name as in NodeRecord.resources; at most 64. An amount is negative if the resource is oversubscribed.
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
 	// Tasks that wait there for resources or a worker.
-	Queued        uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Queued uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
+	// The digest of the deaths after which the node has renewed its holds. It is 0 if there are none.
+	HandledDeaths uint64 `protobuf:"fixed64,4,opt,name=handled_deaths,json=handledDeaths,proto3" json:"handled_deaths,omitempty"`
+	// Whether the node wants to know if those deaths are settled.
+	AwaitsSettlement bool `protobuf:"varint,5,opt,name=awaits_settlement,json=awaitsSettlement,proto3" json:"awaits_settlement,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7025,7 +7204,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7038,7 +7217,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -7062,20 +7241,36 @@ func (x *BeatRequest) GetQueued() uint32 {
 	return 0
 }
 
+func (x *BeatRequest) GetHandledDeaths() uint64 {
+	if x != nil {
+		return x.HandledDeaths
+	}
+	return 0
+}
+
+func (x *BeatRequest) GetAwaitsSettlement() bool {
+	if x != nil {
+		return x.AwaitsSettlement
+	}
+	return false
+}
+
 // BeatResponse answers BeatRequest.
 type BeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long after this heartbeat the node is declared dead, in nanoseconds; 0 means never.
 	LeaseNs int64 `protobuf:"varint,1,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
 	// Addresses of the voting servers. Any of them accepts the next heartbeat.
-	Servers       []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
+	Servers []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
+	// With awaits_settlement: the request's digest covers all deaths, and every live node has reported it.
+	Settled       bool `protobuf:"varint,3,opt,name=settled,proto3" json:"settled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7087,7 +7282,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7100,7 +7295,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -7115,6 +7310,13 @@ func (x *BeatResponse) GetServers() []string {
 		return x.Servers
 	}
 	return nil
+}
+
+func (x *BeatResponse) GetSettled() bool {
+	if x != nil {
+		return x.Settled
+	}
+	return false
 }
 
 // FindRoomRequest describes work that needs a node.
@@ -7142,7 +7344,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7154,7 +7356,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7167,7 +7369,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -7230,7 +7432,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7242,7 +7444,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7255,7 +7457,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -7282,7 +7484,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7294,7 +7496,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7307,7 +7509,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -7367,7 +7569,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7379,7 +7581,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7392,7 +7594,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -7471,7 +7673,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7685,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7698,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -7535,7 +7737,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7547,7 +7749,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7560,7 +7762,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -7608,7 +7810,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7620,7 +7822,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7633,7 +7835,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
 }
 
 // GetLoadsResponse has a row for each node that sends heartbeats.
@@ -7647,7 +7849,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +7861,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +7874,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -7699,7 +7901,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7711,7 +7913,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7724,7 +7926,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -7774,7 +7976,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7786,7 +7988,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7799,7 +8001,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -7852,7 +8054,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7864,7 +8066,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7877,7 +8079,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{85}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -7912,7 +8114,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7924,7 +8126,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7937,7 +8139,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{86}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -7958,7 +8160,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8172,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8185,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{87}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -8103,12 +8305,14 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"f\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"\xab\x01\n" +
 	"\x04Will\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06submit\x18\x02 \x01(\fR\x06submit\x12\x1a\n" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\fR\x05needs\"\xce\x01\n" +
+	"\x05needs\x18\x04 \x01(\fR\x05needs\x12\x15\n" +
+	"\x06job_id\x18\x05 \x01(\fR\x05jobId\x12,\n" +
+	"\x06owners\x18\x06 \x03(\v2\x14.mobula.v1.ObjectsAtR\x06owners\"\xce\x01\n" +
 	"\rDetachedActor\x12\x14\n" +
 	"\x05hello\x18\x01 \x01(\fR\x05hello\x12\x1a\n" +
 	"\btemplate\x18\x02 \x01(\fR\btemplate\x12\x16\n" +
@@ -8162,7 +8366,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xd4\v\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\x8e\f\n" +
 	"\aCommand\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12>\n" +
 	"\rregister_node\x18\x02 \x01(\v2\x17.mobula.v1.RegisterNodeH\x00R\fregisterNode\x125\n" +
@@ -8199,7 +8403,9 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\fanswer_group\x18\x19 \x01(\v2\x16.mobula.v1.GroupAnswerH\x00R\vanswerGroup\x12\x1f\n" +
 	"\n" +
 	"keep_group\x18\x1a \x01(\fH\x00R\tkeepGroup\x12#\n" +
-	"\fremove_group\x18\x1b \x01(\fH\x00R\vremoveGroupB\x06\n" +
+	"\fremove_group\x18\x1b \x01(\fH\x00R\vremoveGroup\x128\n" +
+	"\vclaim_actor\x18\x1e \x01(\v2\x15.mobula.v1.ClaimActorH\x00R\n" +
+	"claimActorB\x06\n" +
 	"\x04kind\"\xf3\x01\n" +
 	"\fRegisterNode\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12\x18\n" +
@@ -8273,7 +8479,19 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tDeleteKey\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xa3\x01\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xa9\x02\n" +
+	"\n" +
+	"ClaimActor\x12\x19\n" +
+	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12.\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x1a.mobula.v1.ClaimActor.KindR\x04kind\x12&\n" +
+	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\rR\vincarnation\x129\n" +
+	"\x0eprevious_owner\x18\x05 \x01(\v2\x12.mobula.v1.NodeRefR\rpreviousOwner\"K\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tKIND_HOST\x10\x01\x12\x10\n" +
+	"\fKIND_RELEASE\x10\x02\x12\f\n" +
+	"\bKIND_OWN\x10\x03\"\xa3\x01\n" +
 	"\fInheritActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12&\n" +
@@ -8465,14 +8683,17 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x12\n" +
 	"\x04hash\x18\a \x01(\fR\x04hash\x12.\n" +
 	"\x06limits\x18\b \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\x12\x18\n" +
-	"\arecords\x18\t \x03(\x04R\arecords\"t\n" +
+	"\arecords\x18\t \x03(\x04R\arecords\"\xc8\x01\n" +
 	"\vBeatRequest\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12'\n" +
 	"\x04free\x18\x02 \x03(\v2\x13.mobula.v1.QuantityR\x04free\x12\x16\n" +
-	"\x06queued\x18\x03 \x01(\rR\x06queued\"C\n" +
+	"\x06queued\x18\x03 \x01(\rR\x06queued\x12%\n" +
+	"\x0ehandled_deaths\x18\x04 \x01(\x06R\rhandledDeaths\x12+\n" +
+	"\x11awaits_settlement\x18\x05 \x01(\bR\x10awaitsSettlement\"]\n" +
 	"\fBeatResponse\x12\x19\n" +
 	"\blease_ns\x18\x01 \x01(\x03R\aleaseNs\x12\x18\n" +
-	"\aservers\x18\x02 \x03(\tR\aservers\"\xf7\x01\n" +
+	"\aservers\x18\x02 \x03(\tR\aservers\x12\x18\n" +
+	"\asettled\x18\x03 \x01(\bR\asettled\"\xf7\x01\n" +
 	"\x0fFindRoomRequest\x12&\n" +
 	"\x04from\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x04from\x12+\n" +
 	"\x06demand\x18\x02 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\x12,\n" +
@@ -8628,8 +8849,8 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_controlplane_proto_rawDescData
 }
 
-var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -8641,267 +8862,275 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Consistency)(0),              // 7: mobula.v1.Consistency
 	(EventType)(0),                // 8: mobula.v1.EventType
 	(PutKey_Condition)(0),         // 9: mobula.v1.PutKey.Condition
-	(*RecordKey)(nil),             // 10: mobula.v1.RecordKey
-	(*Record)(nil),                // 11: mobula.v1.Record
-	(*NodeRef)(nil),               // 12: mobula.v1.NodeRef
-	(*Cause)(nil),                 // 13: mobula.v1.Cause
-	(*Quantity)(nil),              // 14: mobula.v1.Quantity
-	(*TaskUsage)(nil),             // 15: mobula.v1.TaskUsage
-	(*NodeLabel)(nil),             // 16: mobula.v1.NodeLabel
-	(*NodeRecord)(nil),            // 17: mobula.v1.NodeRecord
-	(*JobRecord)(nil),             // 18: mobula.v1.JobRecord
-	(*ActorRecord)(nil),           // 19: mobula.v1.ActorRecord
-	(*NameRecord)(nil),            // 20: mobula.v1.NameRecord
-	(*FunctionRecord)(nil),        // 21: mobula.v1.FunctionRecord
-	(*KeyRecord)(nil),             // 22: mobula.v1.KeyRecord
-	(*Will)(nil),                  // 23: mobula.v1.Will
-	(*DetachedActor)(nil),         // 24: mobula.v1.DetachedActor
-	(*StoredCode)(nil),            // 25: mobula.v1.StoredCode
-	(*GroupRecord)(nil),           // 26: mobula.v1.GroupRecord
-	(*GroupHost)(nil),             // 27: mobula.v1.GroupHost
-	(*GroupAnswer)(nil),           // 28: mobula.v1.GroupAnswer
-	(*DetachedGroup)(nil),         // 29: mobula.v1.DetachedGroup
-	(*LineageRecord)(nil),         // 30: mobula.v1.LineageRecord
-	(*Command)(nil),               // 31: mobula.v1.Command
-	(*RegisterNode)(nil),          // 32: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 33: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 34: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 35: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 36: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 37: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 38: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 39: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 40: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 41: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 42: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 43: mobula.v1.DeleteKey
-	(*InheritActor)(nil),          // 44: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 45: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 46: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 47: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 48: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 49: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 50: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 51: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 52: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 53: mobula.v1.SetLayout
-	(*Split)(nil),                 // 54: mobula.v1.Split
-	(*Adopt)(nil),                 // 55: mobula.v1.Adopt
-	(*Mirror)(nil),                // 56: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 57: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 58: mobula.v1.Batch
-	(*BatchResult)(nil),           // 59: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 60: mobula.v1.LogEntry
-	(*Effect)(nil),                // 61: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 62: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 63: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 64: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 65: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 66: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 67: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 68: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 69: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 70: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 71: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 72: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 73: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 74: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 75: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 76: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 77: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 78: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 79: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 80: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 81: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 82: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 83: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 84: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 85: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 86: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 87: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 88: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 89: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 90: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 91: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 92: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 93: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 94: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 95: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 96: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 97: mobula.v1.RenewResponse
-	(Language)(0),                 // 98: mobula.v1.Language
-	(*CreatePlacementGroup)(nil),  // 99: mobula.v1.CreatePlacementGroup
-	(PlacementGroupStrategy)(0),   // 100: mobula.v1.PlacementGroupStrategy
+	(ClaimActor_Kind)(0),          // 10: mobula.v1.ClaimActor.Kind
+	(*RecordKey)(nil),             // 11: mobula.v1.RecordKey
+	(*Record)(nil),                // 12: mobula.v1.Record
+	(*NodeRef)(nil),               // 13: mobula.v1.NodeRef
+	(*Cause)(nil),                 // 14: mobula.v1.Cause
+	(*Quantity)(nil),              // 15: mobula.v1.Quantity
+	(*TaskUsage)(nil),             // 16: mobula.v1.TaskUsage
+	(*NodeLabel)(nil),             // 17: mobula.v1.NodeLabel
+	(*NodeRecord)(nil),            // 18: mobula.v1.NodeRecord
+	(*JobRecord)(nil),             // 19: mobula.v1.JobRecord
+	(*ActorRecord)(nil),           // 20: mobula.v1.ActorRecord
+	(*NameRecord)(nil),            // 21: mobula.v1.NameRecord
+	(*FunctionRecord)(nil),        // 22: mobula.v1.FunctionRecord
+	(*KeyRecord)(nil),             // 23: mobula.v1.KeyRecord
+	(*Will)(nil),                  // 24: mobula.v1.Will
+	(*DetachedActor)(nil),         // 25: mobula.v1.DetachedActor
+	(*StoredCode)(nil),            // 26: mobula.v1.StoredCode
+	(*GroupRecord)(nil),           // 27: mobula.v1.GroupRecord
+	(*GroupHost)(nil),             // 28: mobula.v1.GroupHost
+	(*GroupAnswer)(nil),           // 29: mobula.v1.GroupAnswer
+	(*DetachedGroup)(nil),         // 30: mobula.v1.DetachedGroup
+	(*LineageRecord)(nil),         // 31: mobula.v1.LineageRecord
+	(*Command)(nil),               // 32: mobula.v1.Command
+	(*RegisterNode)(nil),          // 33: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 34: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 35: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 36: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 37: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 38: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 39: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 40: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 41: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 42: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 43: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 44: mobula.v1.DeleteKey
+	(*ClaimActor)(nil),            // 45: mobula.v1.ClaimActor
+	(*InheritActor)(nil),          // 46: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 47: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 48: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 49: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 50: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 51: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 52: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 53: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 54: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 55: mobula.v1.SetLayout
+	(*Split)(nil),                 // 56: mobula.v1.Split
+	(*Adopt)(nil),                 // 57: mobula.v1.Adopt
+	(*Mirror)(nil),                // 58: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 59: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 60: mobula.v1.Batch
+	(*BatchResult)(nil),           // 61: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 62: mobula.v1.LogEntry
+	(*Effect)(nil),                // 63: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 64: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 65: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 66: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 67: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 68: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 69: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 70: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 71: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 72: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 73: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 74: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 75: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 76: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 77: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 78: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 79: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 80: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 81: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 82: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 83: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 84: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 85: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 86: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 87: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 88: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 89: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 90: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 91: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 92: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 93: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 94: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 95: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 96: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 97: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 98: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 99: mobula.v1.RenewResponse
+	(Language)(0),                 // 100: mobula.v1.Language
+	(*ObjectsAt)(nil),             // 101: mobula.v1.ObjectsAt
+	(*CreatePlacementGroup)(nil),  // 102: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 103: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
-	17,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
-	18,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
-	19,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
-	20,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
-	21,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
-	22,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	30,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
-	26,  // 8: mobula.v1.Record.group:type_name -> mobula.v1.GroupRecord
+	18,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
+	19,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
+	20,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
+	21,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
+	22,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
+	23,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
+	31,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	27,  // 8: mobula.v1.Record.group:type_name -> mobula.v1.GroupRecord
 	1,   // 9: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
-	12,  // 10: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
-	15,  // 11: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
-	12,  // 12: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
+	13,  // 10: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
+	16,  // 11: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
+	13,  // 12: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
 	2,   // 13: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
-	14,  // 14: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
-	16,  // 15: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
-	13,  // 16: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
+	15,  // 14: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
+	17,  // 15: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
+	14,  // 16: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 17: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	98,  // 18: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
-	12,  // 19: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
-	13,  // 20: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
+	100, // 18: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	13,  // 19: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
+	14,  // 20: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 21: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
-	12,  // 22: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
-	13,  // 23: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
-	12,  // 24: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
-	19,  // 25: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	98,  // 26: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	25,  // 27: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
-	12,  // 28: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
-	12,  // 29: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
-	27,  // 30: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
-	12,  // 31: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
-	12,  // 32: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
-	99,  // 33: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	12,  // 34: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	99,  // 35: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	32,  // 36: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	33,  // 37: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	34,  // 38: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	35,  // 39: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	36,  // 40: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	37,  // 41: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	38,  // 42: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	39,  // 43: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	40,  // 44: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	41,  // 45: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	42,  // 46: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	43,  // 47: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	45,  // 48: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	46,  // 49: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	47,  // 50: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	49,  // 51: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	53,  // 52: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	54,  // 53: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	55,  // 54: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	56,  // 55: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	44,  // 56: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	26,  // 57: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
-	26,  // 58: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
-	28,  // 59: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
-	12,  // 60: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 61: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	16,  // 62: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 63: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 64: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 65: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	98,  // 66: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 67: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 68: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 69: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 70: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 71: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 72: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	21,  // 73: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 74: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 75: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	30,  // 76: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 77: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	48,  // 78: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 79: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	50,  // 80: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	52,  // 81: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	51,  // 82: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	68,  // 83: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 84: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	48,  // 85: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 86: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	31,  // 87: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	12,  // 88: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	57,  // 89: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	58,  // 90: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 91: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	62,  // 92: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	63,  // 93: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	64,  // 94: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	28,  // 95: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
-	57,  // 96: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	48,  // 97: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	51,  // 98: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	67,  // 99: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 100: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	65,  // 101: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	66,  // 102: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	61,  // 103: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	69,  // 104: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	78,  // 105: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	58,  // 106: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	59,  // 107: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 108: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 109: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 110: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 111: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 112: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 113: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 114: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	78,  // 115: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 116: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 117: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 118: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 119: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	61,  // 120: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	48,  // 121: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 122: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 123: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 124: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 125: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	16,  // 126: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	87,  // 127: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 128: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 129: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	89,  // 130: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	100, // 131: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 132: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	16,  // 133: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	87,  // 134: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	93,  // 135: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 136: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 137: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 138: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	70,  // 139: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	72,  // 140: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	74,  // 141: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	76,  // 142: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	79,  // 143: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	81,  // 144: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	83,  // 145: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	85,  // 146: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	88,  // 147: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	91,  // 148: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	94,  // 149: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	96,  // 150: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	71,  // 151: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	73,  // 152: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	75,  // 153: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	77,  // 154: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	80,  // 155: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	82,  // 156: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	84,  // 157: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	86,  // 158: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	90,  // 159: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	92,  // 160: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	95,  // 161: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	97,  // 162: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	151, // [151:163] is the sub-list for method output_type
-	139, // [139:151] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	13,  // 22: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
+	14,  // 23: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
+	13,  // 24: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
+	20,  // 25: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	100, // 26: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	101, // 27: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
+	26,  // 28: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
+	13,  // 29: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
+	13,  // 30: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
+	28,  // 31: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
+	13,  // 32: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
+	13,  // 33: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
+	102, // 34: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	13,  // 35: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	102, // 36: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	33,  // 37: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	34,  // 38: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	35,  // 39: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	36,  // 40: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	37,  // 41: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	38,  // 42: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	39,  // 43: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	40,  // 44: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	41,  // 45: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	42,  // 46: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	43,  // 47: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	44,  // 48: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	47,  // 49: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	48,  // 50: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	49,  // 51: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	51,  // 52: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	55,  // 53: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	56,  // 54: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	57,  // 55: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	58,  // 56: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	46,  // 57: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	27,  // 58: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
+	27,  // 59: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
+	29,  // 60: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
+	45,  // 61: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
+	13,  // 62: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	15,  // 63: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	17,  // 64: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	13,  // 65: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	13,  // 66: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	14,  // 67: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	100, // 68: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	13,  // 69: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 70: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	14,  // 71: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	13,  // 72: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	13,  // 73: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	14,  // 74: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	22,  // 75: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 76: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	10,  // 77: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
+	13,  // 78: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
+	13,  // 79: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
+	13,  // 80: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	31,  // 81: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	13,  // 82: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	50,  // 83: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 84: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	52,  // 85: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	54,  // 86: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	53,  // 87: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	70,  // 88: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	12,  // 89: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	50,  // 90: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 91: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	32,  // 92: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	13,  // 93: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	59,  // 94: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	60,  // 95: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	13,  // 96: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	64,  // 97: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	65,  // 98: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	66,  // 99: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	29,  // 100: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
+	59,  // 101: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	50,  // 102: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	53,  // 103: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	69,  // 104: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	12,  // 105: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	67,  // 106: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	68,  // 107: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	63,  // 108: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	71,  // 109: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	80,  // 110: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	60,  // 111: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	61,  // 112: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 113: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	11,  // 114: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	12,  // 115: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 116: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	11,  // 117: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	12,  // 118: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	11,  // 119: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	80,  // 120: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 121: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	11,  // 122: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	12,  // 123: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	13,  // 124: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	63,  // 125: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	50,  // 126: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	13,  // 127: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	15,  // 128: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	13,  // 129: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	15,  // 130: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	17,  // 131: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	89,  // 132: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	13,  // 133: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	13,  // 134: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	91,  // 135: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	103, // 136: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	15,  // 137: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	17,  // 138: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	89,  // 139: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	95,  // 140: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	13,  // 141: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	15,  // 142: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	13,  // 143: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	72,  // 144: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	74,  // 145: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	76,  // 146: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	78,  // 147: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	81,  // 148: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	83,  // 149: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	85,  // 150: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	87,  // 151: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	90,  // 152: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	93,  // 153: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	96,  // 154: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	98,  // 155: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	73,  // 156: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	75,  // 157: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	77,  // 158: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	79,  // 159: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	82,  // 160: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	84,  // 161: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	86,  // 162: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	88,  // 163: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	92,  // 164: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	94,  // 165: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	97,  // 166: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	99,  // 167: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	156, // [156:168] is the sub-list for method output_type
+	144, // [144:156] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -8948,14 +9177,15 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_AnswerGroup)(nil),
 		(*Command_KeepGroup)(nil),
 		(*Command_RemoveGroup)(nil),
+		(*Command_ClaimActor)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[51].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[52].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 		(*Effect_GroupAnswer)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[58].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[59].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -8964,14 +9194,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[66].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   88,
+			NumEnums:      11,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -716,7 +716,7 @@ func (x ActorLocation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ActorLocation_State.Descriptor instead.
 func (ActorLocation_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24, 0}
 }
 
 // Its lifecycle state.
@@ -773,7 +773,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33, 0}
 }
 
 // Op is an operation on the table.
@@ -842,7 +842,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -977,7 +977,7 @@ type Hello struct {
 	//
 	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
-	// Between nodes: a random id of the link, 16 bytes. A fence names the link by it.
+	// Between nodes: a random id of the link, 16 bytes. The query link_closed names the link by it.
 	LinkId []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
 	// Between nodes, on channel 0: the sender's epoch. The receiver refuses an epoch that it knows to be dead.
 	Epoch uint64 `protobuf:"varint,30,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -2304,7 +2304,9 @@ type Hold struct {
 	// The object ids, 20 bytes each.
 	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	// Whether to pin the objects instead of holding them. The client already holds them, and keeps reading the arguments of a finishing task.
-	Pin           bool `protobuf:"varint,2,opt,name=pin,proto3" json:"pin,omitempty"`
+	Pin bool `protobuf:"varint,2,opt,name=pin,proto3" json:"pin,omitempty"`
+	// Between nodes: the sender only reads the arguments of a task, and does not keep their refs.
+	Reads         bool `protobuf:"varint,80,opt,name=reads,proto3" json:"reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2349,6 +2351,13 @@ func (x *Hold) GetObjectIds() []byte {
 func (x *Hold) GetPin() bool {
 	if x != nil {
 		return x.Pin
+	}
+	return false
+}
+
+func (x *Hold) GetReads() bool {
+	if x != nil {
+		return x.Reads
 	}
 	return false
 }
@@ -3079,7 +3088,10 @@ type Notice struct {
 	// notice is a warning without lines.
 	Alias []byte `protobuf:"bytes,61,opt,name=alias,proto3" json:"alias,omitempty"`
 	// Between nodes: the job's driver has exited. If it is set, the notice has no lines.
-	DriverExited  bool `protobuf:"varint,62,opt,name=driver_exited,json=driverExited,proto3" json:"driver_exited,omitempty"`
+	DriverExited bool `protobuf:"varint,62,opt,name=driver_exited,json=driverExited,proto3" json:"driver_exited,omitempty"`
+	// Between nodes: the owner of some refs in the next Submit, Result or Template. The sender owns the refs that no such notice names. If it
+	// is set, the notice has no lines.
+	Owner         *ObjectsAt `protobuf:"bytes,80,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3163,6 +3175,13 @@ func (x *Notice) GetDriverExited() bool {
 	return false
 }
 
+func (x *Notice) GetOwner() *ObjectsAt {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
 // Query is a request to the node, which answers with one Reply.
 type Query struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3185,6 +3204,9 @@ type Query struct {
 	//	*Query_StartPermit
 	//	*Query_OfferCode
 	//	*Query_Reborrow
+	//	*Query_RenewHolds
+	//	*Query_LinkClosed
+	//	*Query_ReattachActor
 	//	*Query_LocateActor
 	//	*Query_Adopt
 	//	*Query_Leave
@@ -3348,10 +3370,38 @@ func (x *Query) GetOfferCode() *OfferCode {
 	return nil
 }
 
+// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 func (x *Query) GetReborrow() *Reborrow {
 	if x != nil {
 		if x, ok := x.Kind.(*Query_Reborrow); ok {
 			return x.Reborrow
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetRenewHolds() *RenewHolds {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_RenewHolds); ok {
+			return x.RenewHolds
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetLinkClosed() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_LinkClosed); ok {
+			return x.LinkClosed
+		}
+	}
+	return nil
+}
+
+func (x *Query) GetReattachActor() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_ReattachActor); ok {
+			return x.ReattachActor
 		}
 	}
 	return nil
@@ -3465,8 +3515,26 @@ type Query_OfferCode struct {
 }
 
 type Query_Reborrow struct {
-	// Holds on objects to which the sender has lost its route. Only nodes ask this.
+	// No longer sent. Nodes ask renew_holds instead.
+	//
+	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	Reborrow *Reborrow `protobuf:"bytes,30,opt,name=reborrow,proto3,oneof"`
+}
+
+type Query_RenewHolds struct {
+	// Holds on objects that the sender has held over another link. Only nodes ask this.
+	RenewHolds *RenewHolds `protobuf:"bytes,80,opt,name=renew_holds,json=renewHolds,proto3,oneof"`
+}
+
+type Query_LinkClosed struct {
+	// Whether the receiver has renewed all the holds that it had over the closed link with this id. Only nodes ask this.
+	LinkClosed []byte `protobuf:"bytes,81,opt,name=link_closed,json=linkClosed,proto3,oneof"`
+}
+
+type Query_ReattachActor struct {
+	// From the owner of the actor with this id to its host, after their link has closed: the actor belongs to this link from now on. The
+	// reply has a location. If the actor runs, it comes with a hold on the handle. If the host does not have it, its process has exited.
+	ReattachActor []byte `protobuf:"bytes,82,opt,name=reattach_actor,json=reattachActor,proto3,oneof"`
 }
 
 type Query_LocateActor struct {
@@ -3516,6 +3584,12 @@ func (*Query_OfferCode) isQuery_Kind() {}
 
 func (*Query_Reborrow) isQuery_Kind() {}
 
+func (*Query_RenewHolds) isQuery_Kind() {}
+
+func (*Query_LinkClosed) isQuery_Kind() {}
+
+func (*Query_ReattachActor) isQuery_Kind() {}
+
 func (*Query_LocateActor) isQuery_Kind() {}
 
 func (*Query_Adopt) isQuery_Kind() {}
@@ -3524,8 +3598,117 @@ func (*Query_Leave) isQuery_Kind() {}
 
 func (*Query_CopyBlock) isQuery_Kind() {}
 
-// Reborrow asks a peer which objects it can lend. The peer's route to their owner must not lead through the sender. Each object in the
-// reply comes with one hold, unless path is set.
+// RenewHolds asks a node for holds on objects. The node gives a hold only if it holds the object at no other node, so holds form no cycle.
+type RenewHolds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Concatenated object ids, at most 10,000.
+	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	// Set if an owner searches for copies of lost values: one stamp for each object. The node gives a hold if it has the bytes with that stamp.
+	Stamps        []uint32 `protobuf:"fixed32,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewHolds) Reset() {
+	*x = RenewHolds{}
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewHolds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewHolds) ProtoMessage() {}
+
+func (x *RenewHolds) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewHolds.ProtoReflect.Descriptor instead.
+func (*RenewHolds) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RenewHolds) GetObjectIds() []byte {
+	if x != nil {
+		return x.ObjectIds
+	}
+	return nil
+}
+
+func (x *RenewHolds) GetStamps() []uint32 {
+	if x != nil {
+		return x.Stamps
+	}
+	return nil
+}
+
+// ObjectsAt names a node for some objects.
+type ObjectsAt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node.
+	Node *PeerAddress `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Concatenated object ids.
+	ObjectIds     []byte `protobuf:"bytes,2,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectsAt) Reset() {
+	*x = ObjectsAt{}
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectsAt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectsAt) ProtoMessage() {}
+
+func (x *ObjectsAt) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectsAt.ProtoReflect.Descriptor instead.
+func (*ObjectsAt) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ObjectsAt) GetNode() *PeerAddress {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *ObjectsAt) GetObjectIds() []byte {
+	if x != nil {
+		return x.ObjectIds
+	}
+	return nil
+}
+
+// Reborrow is no longer sent.
 type Reborrow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Concatenated object ids, at most 10,000.
@@ -3538,7 +3721,7 @@ type Reborrow struct {
 
 func (x *Reborrow) Reset() {
 	*x = Reborrow{}
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3733,7 @@ func (x *Reborrow) String() string {
 func (*Reborrow) ProtoMessage() {}
 
 func (x *Reborrow) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3746,7 @@ func (x *Reborrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reborrow.ProtoReflect.Descriptor instead.
 func (*Reborrow) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Reborrow) GetObjectIds() []byte {
@@ -3601,7 +3784,7 @@ type ActorLocation struct {
 
 func (x *ActorLocation) Reset() {
 	*x = ActorLocation{}
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3796,7 @@ func (x *ActorLocation) String() string {
 func (*ActorLocation) ProtoMessage() {}
 
 func (x *ActorLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3809,7 @@ func (x *ActorLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorLocation.ProtoReflect.Descriptor instead.
 func (*ActorLocation) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ActorLocation) GetState() ActorLocation_State {
@@ -3677,14 +3860,16 @@ type PeerAddress struct {
 	// The node, 16 bytes.
 	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Host and port.
-	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// The node's epoch. It is set only in ObjectsAt.
+	Epoch         uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerAddress) Reset() {
 	*x = PeerAddress{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3881,7 @@ func (x *PeerAddress) String() string {
 func (*PeerAddress) ProtoMessage() {}
 
 func (x *PeerAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3894,7 @@ func (x *PeerAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerAddress.ProtoReflect.Descriptor instead.
 func (*PeerAddress) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PeerAddress) GetNodeId() []byte {
@@ -3724,6 +3909,13 @@ func (x *PeerAddress) GetAddress() string {
 		return x.Address
 	}
 	return ""
+}
+
+func (x *PeerAddress) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 // ServedModule records a module's schema with the job, and compares it with a caller's contract. The Reply has an error of kind STALE_STUBS if calls
@@ -3742,7 +3934,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3946,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3959,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -3805,7 +3997,7 @@ type OfferCode struct {
 
 func (x *OfferCode) Reset() {
 	*x = OfferCode{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +4009,7 @@ func (x *OfferCode) String() string {
 func (*OfferCode) ProtoMessage() {}
 
 func (x *OfferCode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +4022,7 @@ func (x *OfferCode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
 func (*OfferCode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OfferCode) GetPath() string {
@@ -3860,7 +4052,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +4064,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +4077,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -3925,7 +4117,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3937,7 +4129,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3950,7 +4142,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -4012,7 +4204,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4024,7 +4216,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4037,7 +4229,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -4072,7 +4264,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4276,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4289,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -4120,7 +4312,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4132,7 +4324,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4145,7 +4337,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -4185,7 +4377,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4389,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4402,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -4273,7 +4465,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4477,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4490,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -4321,7 +4513,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4525,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4538,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NamedActor) GetName() string {
@@ -4378,7 +4570,7 @@ type GetActor struct {
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4582,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4595,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetActor) GetName() string {
@@ -4446,7 +4638,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4650,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4663,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -4518,7 +4710,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4530,7 +4722,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4543,7 +4735,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 // StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
@@ -4556,7 +4748,7 @@ type StartPermit struct {
 
 func (x *StartPermit) Reset() {
 	*x = StartPermit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +4760,7 @@ func (x *StartPermit) String() string {
 func (*StartPermit) ProtoMessage() {}
 
 func (x *StartPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +4773,7 @@ func (x *StartPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPermit.ProtoReflect.Descriptor instead.
 func (*StartPermit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -4595,7 +4787,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4607,7 +4799,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4620,7 +4812,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -4659,8 +4851,14 @@ type Reply struct {
 	//
 	// Deprecated: Marked as deprecated in mobula/v1/session.proto.
 	NodeLabels map[string]string `protobuf:"bytes,12,rep,name=node_labels,json=nodeLabels,proto3" json:"node_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The objects that a Reborrow may borrow, as concatenated ids.
+	// The objects on which renew_holds or adopt has got a hold, as concatenated ids.
 	ObjectIds []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	// The objects of renew_holds for which the sender is looking for an owner itself, as concatenated ids. Ask again later.
+	PendingObjectIds []byte `protobuf:"bytes,80,opt,name=pending_object_ids,json=pendingObjectIds,proto3" json:"pending_object_ids,omitempty"`
+	// The nodes to ask for the other objects of renew_holds. In the answer to a search for copies, they list no objects.
+	Elsewhere []*ObjectsAt `protobuf:"bytes,81,rep,name=elsewhere,proto3" json:"elsewhere,omitempty"`
+	// The answer to link_closed.
+	HoldsRenewed bool `protobuf:"varint,82,opt,name=holds_renewed,json=holdsRenewed,proto3" json:"holds_renewed,omitempty"`
 	// The bytes that Query.copy_block has read.
 	BlockData []byte `protobuf:"bytes,50,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
 	// The answer to locate_actor. If the error is set too, the actor is dead.
@@ -4671,7 +4869,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4683,7 +4881,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4696,7 +4894,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -4791,6 +4989,27 @@ func (x *Reply) GetObjectIds() []byte {
 	return nil
 }
 
+func (x *Reply) GetPendingObjectIds() []byte {
+	if x != nil {
+		return x.PendingObjectIds
+	}
+	return nil
+}
+
+func (x *Reply) GetElsewhere() []*ObjectsAt {
+	if x != nil {
+		return x.Elsewhere
+	}
+	return nil
+}
+
+func (x *Reply) GetHoldsRenewed() bool {
+	if x != nil {
+		return x.HoldsRenewed
+	}
+	return false
+}
+
 func (x *Reply) GetBlockData() []byte {
 	if x != nil {
 		return x.BlockData
@@ -4820,7 +5039,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4832,7 +5051,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4845,7 +5064,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -4884,7 +5103,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5115,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5128,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -4952,7 +5171,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5183,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5196,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -5030,7 +5249,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5261,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5274,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -5119,7 +5338,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5350,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5363,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -5195,7 +5414,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5207,7 +5426,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5220,7 +5439,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -5249,7 +5468,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5261,7 +5480,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5274,7 +5493,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -5296,7 +5515,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5308,7 +5527,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5321,7 +5540,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -5343,7 +5562,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +5574,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +5587,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -5435,7 +5654,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5666,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5679,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -5639,7 +5858,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5651,7 +5870,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5664,7 +5883,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -5713,7 +5932,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5944,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5957,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -5815,7 +6034,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5827,7 +6046,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5840,7 +6059,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -5881,7 +6100,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5893,7 +6112,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5906,7 +6125,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -5951,7 +6170,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6182,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6195,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -6027,7 +6246,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6039,7 +6258,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6052,7 +6271,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -6082,7 +6301,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6313,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6326,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -6135,7 +6354,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6147,7 +6366,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6160,7 +6379,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -6183,7 +6402,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6414,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6427,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -6238,7 +6457,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6250,7 +6469,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6263,7 +6482,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -6296,7 +6515,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6308,7 +6527,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6321,7 +6540,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -6356,7 +6575,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[61]
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6368,7 +6587,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[61]
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6381,7 +6600,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Exit) GetReason() string {
@@ -6550,11 +6769,12 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x03Put\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1b\n" +
-	"\tcall_site\x18\x03 \x01(\rR\bcallSite\"7\n" +
+	"\tcall_site\x18\x03 \x01(\rR\bcallSite\"M\n" +
 	"\x04Hold\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\x12\x10\n" +
-	"\x03pin\x18\x02 \x01(\bR\x03pin\"(\n" +
+	"\x03pin\x18\x02 \x01(\bR\x03pin\x12\x14\n" +
+	"\x05reads\x18P \x01(\bR\x05reads\"(\n" +
 	"\aRelease\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\"C\n" +
@@ -6628,7 +6848,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x04R\x04size\x12 \n" +
 	"\voverflowing\x18\x06 \x01(\bR\voverflowing\x121\n" +
-	"\breturned\x18\x10 \x01(\x0e2\x15.mobula.v1.CallReturnR\breturned\"\x81\x03\n" +
+	"\breturned\x18\x10 \x01(\x0e2\x15.mobula.v1.CallReturnR\breturned\"\xad\x03\n" +
 	"\x06Notice\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.mobula.v1.Notice.KindR\x04kind\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x16\n" +
@@ -6636,7 +6856,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05lines\x18\x04 \x03(\tR\x05lines\x12-\n" +
 	"\x05drain\x18< \x01(\x0e2\x17.mobula.v1.Notice.DrainR\x05drain\x12\x14\n" +
 	"\x05alias\x18= \x01(\fR\x05alias\x12#\n" +
-	"\rdriver_exited\x18> \x01(\bR\fdriverExited\"P\n" +
+	"\rdriver_exited\x18> \x01(\bR\fdriverExited\x12*\n" +
+	"\x05owner\x18P \x01(\v2\x14.mobula.v1.ObjectsAtR\x05owner\"P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +
@@ -6648,7 +6869,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"DRAIN_MOVE\x10\x02\x12\x0e\n" +
 	"\n" +
-	"DRAIN_DONE\x10\x03\"\x84\b\n" +
+	"DRAIN_DONE\x10\x03\"\x8e\t\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -6664,8 +6885,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\rserved_module\x18\v \x01(\v2\x17.mobula.v1.ServedModuleH\x00R\fservedModule\x12;\n" +
 	"\fstart_permit\x18\f \x01(\v2\x16.mobula.v1.StartPermitH\x00R\vstartPermit\x125\n" +
 	"\n" +
-	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x121\n" +
-	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrow\x12#\n" +
+	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x125\n" +
+	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowB\x02\x18\x01H\x00R\breborrow\x128\n" +
+	"\vrenew_holds\x18P \x01(\v2\x15.mobula.v1.RenewHoldsH\x00R\n" +
+	"renewHolds\x12!\n" +
+	"\vlink_closed\x18Q \x01(\fH\x00R\n" +
+	"linkClosed\x12'\n" +
+	"\x0ereattach_actor\x18R \x01(\fH\x00R\rreattachActor\x12#\n" +
 	"\flocate_actor\x18H \x01(\fH\x00R\vlocateActor\x12\x16\n" +
 	"\x05adopt\x18< \x01(\fH\x00R\x05adopt\x12\x16\n" +
 	"\x05leave\x18= \x01(\bH\x00R\x05leave\x121\n" +
@@ -6673,7 +6899,16 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"copy_block\x182 \x01(\v2\x10.mobula.v1.BlockH\x00R\tcopyBlock\x12\x1d\n" +
 	"\n" +
 	"block_data\x183 \x01(\fR\tblockDataB\x06\n" +
-	"\x04kind\"=\n" +
+	"\x04kind\"C\n" +
+	"\n" +
+	"RenewHolds\x12\x1d\n" +
+	"\n" +
+	"object_ids\x18\x01 \x01(\fR\tobjectIds\x12\x16\n" +
+	"\x06stamps\x18\x02 \x03(\aR\x06stamps\"V\n" +
+	"\tObjectsAt\x12*\n" +
+	"\x04node\x18\x01 \x01(\v2\x16.mobula.v1.PeerAddressR\x04node\x12\x1d\n" +
+	"\n" +
+	"object_ids\x18\x02 \x01(\fR\tobjectIds\"=\n" +
 	"\bReborrow\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\x12\x12\n" +
@@ -6692,10 +6927,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\rSTATE_PENDING\x10\x03\x12\x11\n" +
 	"\rSTATE_STOPPED\x10\x04\x12\x0e\n" +
 	"\n" +
-	"STATE_DEAD\x10\x05\"@\n" +
+	"STATE_DEAD\x10\x05\"V\n" +
 	"\vPeerAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"V\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"V\n" +
 	"\fServedModule\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x1a\n" +
 	"\bcontract\x18\x02 \x01(\tR\bcontract\x12\x12\n" +
@@ -6773,7 +7009,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0eResourcesQuery\"\r\n" +
 	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xd4\x06\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xdb\a\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -6790,7 +7026,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\vnode_labels\x18\f \x03(\v2 .mobula.v1.Reply.NodeLabelsEntryB\x02\x18\x01R\n" +
 	"nodeLabels\x12\x1d\n" +
 	"\n" +
-	"object_ids\x18\x1e \x01(\fR\tobjectIds\x12\x1d\n" +
+	"object_ids\x18\x1e \x01(\fR\tobjectIds\x12,\n" +
+	"\x12pending_object_ids\x18P \x01(\fR\x10pendingObjectIds\x122\n" +
+	"\telsewhere\x18Q \x03(\v2\x14.mobula.v1.ObjectsAtR\telsewhere\x12#\n" +
+	"\rholds_renewed\x18R \x01(\bR\fholdsRenewed\x12\x1d\n" +
 	"\n" +
 	"block_data\x182 \x01(\fR\tblockData\x124\n" +
 	"\blocation\x18< \x01(\v2\x18.mobula.v1.ActorLocationR\blocation\x1a8\n" +
@@ -7010,7 +7249,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -7044,126 +7283,132 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*Result)(nil),                // 29: mobula.v1.Result
 	(*Notice)(nil),                // 30: mobula.v1.Notice
 	(*Query)(nil),                 // 31: mobula.v1.Query
-	(*Reborrow)(nil),              // 32: mobula.v1.Reborrow
-	(*ActorLocation)(nil),         // 33: mobula.v1.ActorLocation
-	(*PeerAddress)(nil),           // 34: mobula.v1.PeerAddress
-	(*ServedModule)(nil),          // 35: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 36: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 37: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 38: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 39: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 40: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 41: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 42: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 43: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 44: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 45: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 46: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 47: mobula.v1.ResourcesQuery
-	(*StartPermit)(nil),           // 48: mobula.v1.StartPermit
-	(*ExplainTask)(nil),           // 49: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 50: mobula.v1.Reply
-	(*ActorFound)(nil),            // 51: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 52: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 53: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 54: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 55: mobula.v1.Grant
-	(*Freed)(nil),                 // 56: mobula.v1.Freed
-	(*Unpin)(nil),                 // 57: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 58: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 59: mobula.v1.Collect
-	(*Execute)(nil),               // 60: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 61: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 62: mobula.v1.Done
-	(*Yield)(nil),                 // 63: mobula.v1.Yield
-	(*Consumed)(nil),              // 64: mobula.v1.Consumed
-	(*Blocked)(nil),               // 65: mobula.v1.Blocked
-	(*Awaited)(nil),               // 66: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 67: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 68: mobula.v1.Revoke
-	(*Revoked)(nil),               // 69: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 70: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 71: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 72: mobula.v1.Exit
-	nil,                           // 73: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 74: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 75: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 76: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 77: mobula.v1.Reply.TotalEntry
-	nil,                           // 78: mobula.v1.Reply.AvailableEntry
-	nil,                           // 79: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 80: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 81: mobula.v1.Language
-	(*ErrorValue)(nil),            // 82: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 83: mobula.v1.RefArg
-	(*Block)(nil),                 // 84: mobula.v1.Block
-	(*Template)(nil),              // 85: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 86: mobula.v1.ResolvedArg
+	(*RenewHolds)(nil),            // 32: mobula.v1.RenewHolds
+	(*ObjectsAt)(nil),             // 33: mobula.v1.ObjectsAt
+	(*Reborrow)(nil),              // 34: mobula.v1.Reborrow
+	(*ActorLocation)(nil),         // 35: mobula.v1.ActorLocation
+	(*PeerAddress)(nil),           // 36: mobula.v1.PeerAddress
+	(*ServedModule)(nil),          // 37: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 38: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 39: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 40: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 41: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 42: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 43: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 44: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 45: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 46: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 47: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 48: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 49: mobula.v1.ResourcesQuery
+	(*StartPermit)(nil),           // 50: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 51: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 52: mobula.v1.Reply
+	(*ActorFound)(nil),            // 53: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 54: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 55: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 56: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 57: mobula.v1.Grant
+	(*Freed)(nil),                 // 58: mobula.v1.Freed
+	(*Unpin)(nil),                 // 59: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 60: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 61: mobula.v1.Collect
+	(*Execute)(nil),               // 62: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 63: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 64: mobula.v1.Done
+	(*Yield)(nil),                 // 65: mobula.v1.Yield
+	(*Consumed)(nil),              // 66: mobula.v1.Consumed
+	(*Blocked)(nil),               // 67: mobula.v1.Blocked
+	(*Awaited)(nil),               // 68: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 69: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 70: mobula.v1.Revoke
+	(*Revoked)(nil),               // 71: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 72: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 73: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 74: mobula.v1.Exit
+	nil,                           // 75: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 76: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 77: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 78: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 79: mobula.v1.Reply.TotalEntry
+	nil,                           // 80: mobula.v1.Reply.AvailableEntry
+	nil,                           // 81: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 82: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 83: mobula.v1.Language
+	(*ErrorValue)(nil),            // 84: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 85: mobula.v1.RefArg
+	(*Block)(nil),                 // 86: mobula.v1.Block
+	(*Template)(nil),              // 87: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 88: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	81, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	83, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	11, // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	73, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	75, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	13, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	82, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	82, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	83, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	84, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	84, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	85, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	19, // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
 	2,  // 9: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	82, // 10: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	84, // 10: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	5,  // 11: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	3,  // 12: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
 	6,  // 13: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
 	7,  // 14: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
-	45, // 15: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	46, // 16: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	47, // 17: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	49, // 18: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	37, // 19: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	38, // 20: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	40, // 21: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	41, // 22: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	43, // 23: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	35, // 24: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	48, // 25: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	36, // 26: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	32, // 27: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	84, // 28: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
-	8,  // 29: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	34, // 30: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	39, // 31: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	4,  // 32: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	74, // 33: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	75, // 34: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	76, // 35: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	4,  // 36: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	9,  // 37: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	39, // 38: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	10, // 39: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	82, // 40: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	51, // 41: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	52, // 42: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	77, // 43: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	78, // 44: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	42, // 45: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	44, // 46: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	79, // 47: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	33, // 48: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	85, // 49: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	82, // 50: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	84, // 51: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	86, // 52: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	80, // 53: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	86, // 54: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	66, // 55: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	66, // 56: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	82, // 57: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	33, // 15: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
+	47, // 16: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	48, // 17: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	49, // 18: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	51, // 19: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	39, // 20: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	40, // 21: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	42, // 22: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	43, // 23: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	45, // 24: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	37, // 25: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	50, // 26: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	38, // 27: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	34, // 28: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	32, // 29: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
+	86, // 30: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	36, // 31: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
+	8,  // 32: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	36, // 33: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	41, // 34: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	4,  // 35: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	76, // 36: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	77, // 37: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	78, // 38: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	4,  // 39: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	9,  // 40: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	41, // 41: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	10, // 42: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	84, // 43: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	53, // 44: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	54, // 45: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	79, // 46: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	80, // 47: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	44, // 48: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	46, // 49: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	81, // 50: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	33, // 51: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
+	35, // 52: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	87, // 53: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	84, // 54: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	86, // 55: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	88, // 56: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	82, // 57: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	88, // 58: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	68, // 59: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	68, // 60: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	84, // 61: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -7187,6 +7432,9 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_StartPermit)(nil),
 		(*Query_OfferCode)(nil),
 		(*Query_Reborrow)(nil),
+		(*Query_RenewHolds)(nil),
+		(*Query_LinkClosed)(nil),
+		(*Query_ReattachActor)(nil),
 		(*Query_LocateActor)(nil),
 		(*Query_Adopt)(nil),
 		(*Query_Leave)(nil),
@@ -7198,7 +7446,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   70,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from mobula import exceptions
 
-from .steps import HOME, INLINE_MAX, Step
+from .steps import INLINE_MAX, Step
 from .work import IntendedError
 
 
@@ -34,8 +34,6 @@ NO_RESTARTS = Rule("the actor has no restarts", (exceptions.ActorDiedError, exce
 # docs/clusters/failures.md, "What a lost node has owned"
 LARGE_PUT = Rule("a large put is lost with its owner", (exceptions.ObjectLostError,))
 FREED_ARGUMENT = Rule("a task whose argument was freed is lost with its owner", (exceptions.ObjectLostError,))
-RELAYED = Rule("a ref that has passed through a third node is lost with that node or its owner", (exceptions.ObjectLostError,))
-THIRD_NODE = Rule("an actor on a third node dies with its owner", (exceptions.ActorDiedError, exceptions.ObjectLostError))
 
 
 def rules_of(step: Step, known: Mapping[str, frozenset[Rule]]) -> dict[str, frozenset[Rule]]:
@@ -51,11 +49,8 @@ def rules_of(step: Step, known: Mapping[str, frozenset[Rule]]) -> dict[str, froz
             rules[name] |= {NO_RETRIES}
         elif step.op == "actor" and step.flag == "once":
             rules[name] |= {NO_RESTARTS}
-        elif step.op == "nested_actor" and step.flag != "detached" and step.where != step.other:
-            rules[name] |= {THIRD_NODE}
         elif step.op in ("scatter", "relay"):
             rules[name] |= {FREED_ARGUMENT} if step.inputs and step.flag != "keep_inputs" else set()
-            rules[name] |= {RELAYED} if step.op == "relay" and step.where not in (HOME, step.other or None) else set()
         elif step.op == "unpack" and name == step.outputs[-1] and step.size > INLINE_MAX:
             rules[name] |= {LARGE_PUT}
     return rules

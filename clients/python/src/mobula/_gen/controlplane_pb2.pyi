@@ -374,16 +374,20 @@ class KeyRecord(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
 class Will(_message.Message):
-    __slots__ = ("value", "submit", "template", "needs")
+    __slots__ = ("value", "submit", "template", "needs", "job_id", "owners")
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     NEEDS_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    OWNERS_FIELD_NUMBER: _ClassVar[int]
     value: bytes
     submit: bytes
     template: bytes
     needs: bytes
-    def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ...) -> None: ...
+    job_id: bytes
+    owners: _containers.RepeatedCompositeFieldContainer[_session_pb2.ObjectsAt]
+    def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., owners: _Optional[_Iterable[_Union[_session_pb2.ObjectsAt, _Mapping]]] = ...) -> None: ...
 
 class DetachedActor(_message.Message):
     __slots__ = ("hello", "template", "submit", "puts", "borrowed", "version", "code")
@@ -504,7 +508,7 @@ class LineageRecord(_message.Message):
     def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., spec: _Optional[bytes] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror", "inherit_actor", "create_group", "update_group", "answer_group", "keep_group", "remove_group")
+    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror", "inherit_actor", "create_group", "update_group", "answer_group", "keep_group", "remove_group", "claim_actor")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     REGISTER_NODE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_NODE_FIELD_NUMBER: _ClassVar[int]
@@ -532,6 +536,7 @@ class Command(_message.Message):
     ANSWER_GROUP_FIELD_NUMBER: _ClassVar[int]
     KEEP_GROUP_FIELD_NUMBER: _ClassVar[int]
     REMOVE_GROUP_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_ACTOR_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     register_node: RegisterNode
     drain_node: DrainNode
@@ -559,7 +564,8 @@ class Command(_message.Message):
     answer_group: GroupAnswer
     keep_group: bytes
     remove_group: bytes
-    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ..., inherit_actor: _Optional[_Union[InheritActor, _Mapping]] = ..., create_group: _Optional[_Union[GroupRecord, _Mapping]] = ..., update_group: _Optional[_Union[GroupRecord, _Mapping]] = ..., answer_group: _Optional[_Union[GroupAnswer, _Mapping]] = ..., keep_group: _Optional[bytes] = ..., remove_group: _Optional[bytes] = ...) -> None: ...
+    claim_actor: ClaimActor
+    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ..., inherit_actor: _Optional[_Union[InheritActor, _Mapping]] = ..., create_group: _Optional[_Union[GroupRecord, _Mapping]] = ..., update_group: _Optional[_Union[GroupRecord, _Mapping]] = ..., answer_group: _Optional[_Union[GroupAnswer, _Mapping]] = ..., keep_group: _Optional[bytes] = ..., remove_group: _Optional[bytes] = ..., claim_actor: _Optional[_Union[ClaimActor, _Mapping]] = ...) -> None: ...
 
 class RegisterNode(_message.Message):
     __slots__ = ("ref", "address", "hostname", "build", "pid", "resources", "labels")
@@ -721,6 +727,30 @@ class DeleteKey(_message.Message):
     key: str
     version: int
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
+
+class ClaimActor(_message.Message):
+    __slots__ = ("actor_id", "kind", "node", "incarnation", "previous_owner")
+    class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        KIND_UNSPECIFIED: _ClassVar[ClaimActor.Kind]
+        KIND_HOST: _ClassVar[ClaimActor.Kind]
+        KIND_RELEASE: _ClassVar[ClaimActor.Kind]
+        KIND_OWN: _ClassVar[ClaimActor.Kind]
+    KIND_UNSPECIFIED: ClaimActor.Kind
+    KIND_HOST: ClaimActor.Kind
+    KIND_RELEASE: ClaimActor.Kind
+    KIND_OWN: ClaimActor.Kind
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_OWNER_FIELD_NUMBER: _ClassVar[int]
+    actor_id: bytes
+    kind: ClaimActor.Kind
+    node: NodeRef
+    incarnation: int
+    previous_owner: NodeRef
+    def __init__(self, actor_id: _Optional[bytes] = ..., kind: _Optional[_Union[ClaimActor.Kind, str]] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., incarnation: _Optional[int] = ..., previous_owner: _Optional[_Union[NodeRef, _Mapping]] = ...) -> None: ...
 
 class InheritActor(_message.Message):
     __slots__ = ("actor_id", "node", "job_id", "spare_shutdown")
@@ -1152,22 +1182,28 @@ class GetShardResponse(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., leader: bool = ..., hash: _Optional[bytes] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., records: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BeatRequest(_message.Message):
-    __slots__ = ("ref", "free", "queued")
+    __slots__ = ("ref", "free", "queued", "handled_deaths", "awaits_settlement")
     REF_FIELD_NUMBER: _ClassVar[int]
     FREE_FIELD_NUMBER: _ClassVar[int]
     QUEUED_FIELD_NUMBER: _ClassVar[int]
+    HANDLED_DEATHS_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_SETTLEMENT_FIELD_NUMBER: _ClassVar[int]
     ref: NodeRef
     free: _containers.RepeatedCompositeFieldContainer[Quantity]
     queued: int
-    def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ...) -> None: ...
+    handled_deaths: int
+    awaits_settlement: bool
+    def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ..., handled_deaths: _Optional[int] = ..., awaits_settlement: bool = ...) -> None: ...
 
 class BeatResponse(_message.Message):
-    __slots__ = ("lease_ns", "servers")
+    __slots__ = ("lease_ns", "servers", "settled")
     LEASE_NS_FIELD_NUMBER: _ClassVar[int]
     SERVERS_FIELD_NUMBER: _ClassVar[int]
+    SETTLED_FIELD_NUMBER: _ClassVar[int]
     lease_ns: int
     servers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, lease_ns: _Optional[int] = ..., servers: _Optional[_Iterable[str]] = ...) -> None: ...
+    settled: bool
+    def __init__(self, lease_ns: _Optional[int] = ..., servers: _Optional[_Iterable[str]] = ..., settled: bool = ...) -> None: ...
 
 class FindRoomRequest(_message.Message):
     __slots__ = ("demand", "labels", "fallbacks", "node_id", "nodes", "tasks")

@@ -424,12 +424,14 @@ class Put(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., call_site: _Optional[int] = ...) -> None: ...
 
 class Hold(_message.Message):
-    __slots__ = ("object_ids", "pin")
+    __slots__ = ("object_ids", "pin", "reads")
     OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
     PIN_FIELD_NUMBER: _ClassVar[int]
+    READS_FIELD_NUMBER: _ClassVar[int]
     object_ids: bytes
     pin: bool
-    def __init__(self, object_ids: _Optional[bytes] = ..., pin: bool = ...) -> None: ...
+    reads: bool
+    def __init__(self, object_ids: _Optional[bytes] = ..., pin: bool = ..., reads: bool = ...) -> None: ...
 
 class Release(_message.Message):
     __slots__ = ("object_ids",)
@@ -572,7 +574,7 @@ class Result(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., index: _Optional[int] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., overflowing: bool = ..., returned: _Optional[_Union[CallReturn, str]] = ...) -> None: ...
 
 class Notice(_message.Message):
-    __slots__ = ("kind", "pid", "source", "lines", "drain", "alias", "driver_exited")
+    __slots__ = ("kind", "pid", "source", "lines", "drain", "alias", "driver_exited", "owner")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         KIND_UNSPECIFIED: _ClassVar[Notice.Kind]
@@ -600,6 +602,7 @@ class Notice(_message.Message):
     DRAIN_FIELD_NUMBER: _ClassVar[int]
     ALIAS_FIELD_NUMBER: _ClassVar[int]
     DRIVER_EXITED_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
     kind: Notice.Kind
     pid: int
     source: str
@@ -607,10 +610,11 @@ class Notice(_message.Message):
     drain: Notice.Drain
     alias: bytes
     driver_exited: bool
-    def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ..., driver_exited: bool = ...) -> None: ...
+    owner: ObjectsAt
+    def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ..., driver_exited: bool = ..., owner: _Optional[_Union[ObjectsAt, _Mapping]] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "locate_actor", "adopt", "leave", "copy_block", "block_data")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "renew_holds", "link_closed", "reattach_actor", "locate_actor", "adopt", "leave", "copy_block", "block_data")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -625,6 +629,9 @@ class Query(_message.Message):
     START_PERMIT_FIELD_NUMBER: _ClassVar[int]
     OFFER_CODE_FIELD_NUMBER: _ClassVar[int]
     REBORROW_FIELD_NUMBER: _ClassVar[int]
+    RENEW_HOLDS_FIELD_NUMBER: _ClassVar[int]
+    LINK_CLOSED_FIELD_NUMBER: _ClassVar[int]
+    REATTACH_ACTOR_FIELD_NUMBER: _ClassVar[int]
     LOCATE_ACTOR_FIELD_NUMBER: _ClassVar[int]
     ADOPT_FIELD_NUMBER: _ClassVar[int]
     LEAVE_FIELD_NUMBER: _ClassVar[int]
@@ -644,12 +651,31 @@ class Query(_message.Message):
     start_permit: StartPermit
     offer_code: OfferCode
     reborrow: Reborrow
+    renew_holds: RenewHolds
+    link_closed: bytes
+    reattach_actor: bytes
     locate_actor: bytes
     adopt: bytes
     leave: bool
     copy_block: _value_pb2.Block
     block_data: bytes
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., renew_holds: _Optional[_Union[RenewHolds, _Mapping]] = ..., link_closed: _Optional[bytes] = ..., reattach_actor: _Optional[bytes] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+
+class RenewHolds(_message.Message):
+    __slots__ = ("object_ids", "stamps")
+    OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    STAMPS_FIELD_NUMBER: _ClassVar[int]
+    object_ids: bytes
+    stamps: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, object_ids: _Optional[bytes] = ..., stamps: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ObjectsAt(_message.Message):
+    __slots__ = ("node", "object_ids")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    node: PeerAddress
+    object_ids: bytes
+    def __init__(self, node: _Optional[_Union[PeerAddress, _Mapping]] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
 
 class Reborrow(_message.Message):
     __slots__ = ("object_ids", "path")
@@ -690,12 +716,14 @@ class ActorLocation(_message.Message):
     def __init__(self, state: _Optional[_Union[ActorLocation.State, str]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., call_retries: _Optional[int] = ..., name: _Optional[str] = ..., next: _Optional[_Iterable[_Union[PeerAddress, _Mapping]]] = ...) -> None: ...
 
 class PeerAddress(_message.Message):
-    __slots__ = ("node_id", "address")
+    __slots__ = ("node_id", "address", "epoch")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     address: str
-    def __init__(self, node_id: _Optional[bytes] = ..., address: _Optional[str] = ...) -> None: ...
+    epoch: int
+    def __init__(self, node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
 
 class ServedModule(_message.Message):
     __slots__ = ("schema", "contract", "file")
@@ -881,7 +909,7 @@ class ExplainTask(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ...) -> None: ...
 
 class Reply(_message.Message):
-    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids", "block_data", "location")
+    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids", "pending_object_ids", "elsewhere", "holds_renewed", "block_data", "location")
     class TotalEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -916,6 +944,9 @@ class Reply(_message.Message):
     PERMIT_NS_FIELD_NUMBER: _ClassVar[int]
     NODE_LABELS_FIELD_NUMBER: _ClassVar[int]
     OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    PENDING_OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    ELSEWHERE_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_RENEWED_FIELD_NUMBER: _ClassVar[int]
     BLOCK_DATA_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
     id: int
@@ -931,9 +962,12 @@ class Reply(_message.Message):
     permit_ns: int
     node_labels: _containers.ScalarMap[str, str]
     object_ids: bytes
+    pending_object_ids: bytes
+    elsewhere: _containers.RepeatedCompositeFieldContainer[ObjectsAt]
+    holds_renewed: bool
     block_data: bytes
     location: ActorLocation
-    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ..., block_data: _Optional[bytes] = ..., location: _Optional[_Union[ActorLocation, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ..., pending_object_ids: _Optional[bytes] = ..., elsewhere: _Optional[_Iterable[_Union[ObjectsAt, _Mapping]]] = ..., holds_renewed: bool = ..., block_data: _Optional[bytes] = ..., location: _Optional[_Union[ActorLocation, _Mapping]] = ...) -> None: ...
 
 class ActorFound(_message.Message):
     __slots__ = ("actor_id", "template")

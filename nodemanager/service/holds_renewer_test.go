@@ -2,11 +2,15 @@ package service
 
 import (
 	"errors"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -38,10 +42,12 @@ func (c *threeNodes) returnRef(node string, task call, e *mobulav1.Execute, oid 
 // partition closes the links between two nodes, and waits until the first has handled that.
 func (c *threeNodes) partition(one, other string) {
 	w := c.nodes[one]
+	var newest ownership.Session // The nodes may connect again at once.
+	w.locked(func(n *Node) { newest = n.loop.nextSession })
 	wait.UntilMet(w.t, func() (why string) {
 		w.locked(func(n *Node) {
 			for _, s := range n.loop.sessions {
-				if s.link != nil && s.link.node == relayNodes[other] {
+				if s.link != nil && s.link.node == relayNodes[other] && s.id <= newest {
 					why = "the link is open"
 					s.conn.Fail(errors.New("the nodes are cut off from each other"))
 				}
@@ -82,7 +88,7 @@ func TestAThirdNodeFollowsAnObjectToItsNewOwner(t *testing.T) {
 			c.worker("middle").send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", short, long)}})
 			c.d.result(parent, 0)
 
-			c.nodes["middle"].cut()
+			c.nodes["middle"].lose()
 			c.worker("third").expectValue(short, "short")
 			c.worker("third").expectValue(long, objectLost)
 			c.end()
@@ -96,10 +102,11 @@ func (c *threeNodes) lostOnThird() id.Object {
 	parent, e := c.start("middle")
 	put := c.worker("middle").put(value("kept"))
 	c.lendToThird(put)
-	c.partition("third", "middle")
-	c.worker("third").expectValue(put, objectLost) // The driver's node does not know it yet.
+	c.nodes["third"].control.locked(func() { c.nodes["third"].control.lineage = new(sync.Map) }) // It reads before the record is committed.
+	learnOfDeath(c.nodes["third"].n, c.nodes["middle"].n)
+	c.worker("third").expectValue(put, objectLost)
 	c.returnRef("middle", parent, e, put)
-	c.nodes["middle"].cut()
+	c.nodes["middle"].lose()
 	c.d.expectValue(put, "kept")
 	return put
 }
@@ -139,13 +146,13 @@ func TestANodeDoesNotBorrowAnObjectFromItsOwnBorrower(t *testing.T) {
 	c.start("third")
 	relay, e := c.start("third")
 	parent, running := c.start("middle")
-	put := c.worker("middle").put(value("never read"))
+	put := c.worker("middle").put(value(strings.Repeat("never read", lineageValueMax)))
 	c.lendToThird(put)
 	c.worker("middle").done(running, "no refs")
 	c.d.result(parent, 0)
 	c.returnRef("third", relay, e, put)
 
-	c.nodes["middle"].cut()
+	c.nodes["middle"].lose()
 	c.worker("third").expectValue(put, objectLost)
 	c.start("third", inside(put))
 	c.worker("third").expectValue(put, objectLost)
@@ -170,11 +177,20 @@ func TestCallsOnAThirdNodeFollowAnActorToItsNewOwner(t *testing.T) {
 			c.returnRef("middle", parent, e, actor.object(0))
 
 			answer := c.nodes["origin"].control.hold()
+			loseActor(actor.id, c.nodes["middle"])
+			claims := c.nodes["third"].control.hold()
 			c.nodes["middle"].close()
 			c.partition("third", "middle")
 			called := third.submit(third.template(aMethod), on(actor))
 			third.silence()
 			answer()
+			wait.UntilMet(t, func() string {
+				if isLost(lostActor(actor.id[:])) {
+					return "the driver's node has not claimed the actor"
+				}
+				return ""
+			})
+			claims()
 			host = c.nodes[restartsOn].worker()
 			host.done(host.executes(actor), "restarted")
 			host.done(host.executes(called), "called")
@@ -186,11 +202,84 @@ func TestCallsOnAThirdNodeFollowAnActorToItsNewOwner(t *testing.T) {
 	}
 }
 
+// passedOn returns a put of the driver that the third node holds through the middle node. The driver no longer holds it.
+func (c *threeNodes) passedOn() id.Object {
+	c.start("third")
+	put := c.d.put(value("passed on"))
+	parent, e := c.start("middle", inside(put))
+	c.lendToThird(put)
+	c.worker("middle").done(e, "")
+	c.d.result(parent, 0)
+	c.d.release(put)
+	c.d.silence()
+	return put
+}
+
+func (w *world) awaitKeptLinks(want int) {
+	wait.UntilMet(w.t, func() (unmet string) {
+		w.locked(func(n *Node) {
+			if got := n.keeper.leftovers(); got != want {
+				unmet = fmt.Sprintf("%d closed links have holds", got)
+			}
+		})
+		return unmet
+	})
+}
+
+func TestAValueOutlivesTheNodeThatHasPassedItsRefOn(t *testing.T) {
+	t.Parallel()
+	c := openThreeNodes(t, withLimits(func(l *limits) { l.settle = time.Hour }))
+	put, origin := c.passedOn(), c.nodes["origin"]
+	c.nodes["middle"].lose()
+	c.worker("third").expectValue(put, "passed on")
+
+	origin.awaitKeptLinks(1)
+	origin.locked(func(n *Node) {
+		dead := &mobulav1.NodeRecord{Ref: c.nodes["middle"].n.nodeRef(), Status: mobulav1.NodeStatus_NODE_STATUS_DEAD}
+		n.settler.onNodeRecords(map[id.Node]*mobulav1.NodeRecord{relayNodes["middle"]: dead}, true)
+	})
+	wait.UntilMet(t, func() string {
+		handled, awaits := origin.n.Membership().Deaths()
+		if handled == 0 || !awaits {
+			return "the node does not ask whether the death is settled"
+		}
+		origin.n.Membership().DeathsSettled(handled)
+		return ""
+	})
+	origin.awaitKeptLinks(0)
+	c.end()
+}
+
+func TestAClosedLinkBetweenLiveNodesLosesNoHold(t *testing.T) {
+	t.Parallel()
+	for _, ends := range [][2]string{{"origin", "middle"}, {"middle", "third"}} {
+		t.Run(ends[0]+" and "+ends[1], func(t *testing.T) {
+			t.Parallel()
+			c := openThreeNodes(t)
+			put := c.passedOn()
+			c.partition(ends[0], ends[1])
+			c.nodes[ends[0]].awaitKeptLinks(0)
+			c.worker("third").expectValue(put, "passed on")
+			c.end()
+			c.nodes["middle"].quiescent()
+		})
+	}
+}
+
+func TestAResultWithoutRetriesOutlivesAClosedLink(t *testing.T) {
+	t.Parallel()
+	c := openValueCluster(t, 2, 64<<20)
+	made := c.produce(noRetries)
+	c.members[0].cut()
+	c.read(1, made).started().finish()
+	c.end()
+}
+
 func TestOnlyANodeMayAskToBorrowObjects(t *testing.T) {
 	t.Parallel()
 	d := open(t).driver()
 	put := d.put(value("mine"))
-	d.send(&mobulav1.Query{Id: 1, Kind: &mobulav1.Query_Reborrow{Reborrow: &mobulav1.Reborrow{ObjectIds: put[:]}}})
+	d.send(&mobulav1.Query{Id: 1, Kind: &mobulav1.Query_RenewHolds{RenewHolds: &mobulav1.RenewHolds{ObjectIds: put[:]}}})
 	if r := expect[*mobulav1.Reply](d); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT || len(r.GetObjectIds()) > 0 {
 		t.Errorf("the reply is %v", r)
 	}

@@ -1,0 +1,48 @@
+package state
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// knowsClaims reports whether the rules of the entry know ClaimActor.
+func (s *State) knowsClaims() bool { return s.version == 0 || s.version >= 4 }
+
+// claimActor changes the node or the owner of an actor.
+func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
+	node, refused := s.liveNode(c.GetNode())
+	if refused != nil {
+		return refused
+	}
+	actor, refused := s.alive(c.GetActorId())
+	if refused == nil && c.GetKind() == mobulav1.ClaimActor_KIND_HOST {
+		actor, refused = s.incarnation(c.GetActorId(), c.GetIncarnation())
+	}
+	if refused != nil {
+		return refused
+	}
+	next, started := proto.CloneOf(actor), actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE
+	_, ownerIsGone := s.liveNode(actor.GetHome())
+	isOwner, isHost := epochKey(actor.GetHome()) == epochKey(node.GetRef()), epochKey(actor.GetNode()) == epochKey(node.GetRef())
+	switch kind := c.GetKind(); {
+	case kind == mobulav1.ClaimActor_KIND_HOST && !started:
+		next.Node = node.GetRef()
+	case kind == mobulav1.ClaimActor_KIND_OWN && (ownerIsGone != nil || isOwner || epochKey(actor.GetHome()) == epochKey(c.GetPreviousOwner())):
+		next.Home = node.GetRef()
+	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && !isHost:
+		next.Home = actor.GetNode()
+	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner: // The host was lost, and nobody wants the actor any more.
+		s.releaseName(actor)
+		return about(ok(), s.finalizeActor(actor, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "no handle of it was left"}))
+	case kind != mobulav1.ClaimActor_KIND_RELEASE || started || !isHost:
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId()), actor)
+	case ownerIsGone != nil:
+		lost := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(actor.GetHome()) + " was lost", Node: actor.GetHome()}
+		return about(ok(), s.finalizeActor(actor, lost))
+	default:
+		next.Node = actor.GetHome()
+	}
+	s.putActor(next)
+	return about(ok(), next)
+}

@@ -1,0 +1,306 @@
+package service
+
+import (
+	"context"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+)
+
+// redirectsMax is how often one renewal follows a node's advice to ask its upstream.
+const redirectsMax = 64
+
+// holdRenewer gets new holds for those that were on a link that has closed (ADR 54). The peer keeps the old holds meanwhile, and so does its
+// own upstream if the peer is dead. See holdKeeper.
+//
+// A renewal asks the owner. If the owner is gone, objectClaimer looks for a new one. If there is none, it asks the peers that have named the object.
+// holds_causes.go starts renewals, and holds_answer.go answers those of other nodes.
+//
+// Invariants:
+//   - An object has at most one renewal. A renewal is in one queue, in one query, or in one ownership transfer.
+//   - Readers wait for a renewal for at most limits.answer in each phase. They then get an error, but the renewal continues while the owner lives.
+//   - Holds form no cycle, because a node lends an object only if it holds that object nowhere else.
+//
+// run runs without the lock.
+type holdRenewer struct {
+	*shared
+	loop           *eventLoop
+	objects        *objectTable
+	actors         *actorTable
+	peers          *peerLinks
+	remote         *remoteObjects
+	remoteActors   *remoteActors
+	lenders        *lenderTable
+	settler        *deathSettler
+	copies         *copyFinder
+	lineageRecords *lineageRecords
+	claimer        *objectClaimer
+	ownerTransfers *ownerTransfers
+
+	byObject map[*ownership.Object]*renewal
+	queues   map[peerref.Ref][]*renewal // a peer has an entry while a goroutine asks it
+}
+
+// renewalPhase says whom a renewal asks.
+type renewalPhase uint8
+
+const (
+	askingOwner renewalPhase = iota
+	takingOver
+	askingOthers
+)
+
+// renewal is the request for a new hold on one object.
+type renewal struct {
+	object  *ownership.Object
+	owner   peerref.Ref
+	from    *link                // the link of the old hold, which is released at the end if the link is open
+	cause   *mobulav1.ErrorValue // why the old hold is of no use
+	lasting bool                 // this node keeps the ref, and does not just read an argument
+
+	phase     renewalPhase
+	others    []peerref.Ref // the nodes that are left to ask if the owner does not have the object
+	lost      []peerref.Ref // the earlier owners, which are gone
+	counted   bool          // deathSettler waits for the renewal
+	redirects int
+	deadline  int64
+	suspended *borrowedObject // set while readers wait for the renewal
+}
+
+// isRenewing implements holdMover.
+func (hr *holdRenewer) isRenewing(o *ownership.Object) bool { return hr.byObject[o] != nil }
+
+// start begins a renewal. If the object has no local value and no other source, its readers wait.
+func (hr *holdRenewer) start(x *renewal) {
+	hr.byObject[x.object] = x
+	hr.count(x, true)
+	if x.from.channel != nil && x.from.node != x.owner.Node {
+		x.others = append(x.others, x.from.ref())
+	}
+	hr.suspend(x)
+	hr.enter(x, askingOwner, x.owner)
+}
+
+// suspend makes the readers of a borrowed object without a source wait, even if they have got an error before.
+func (hr *holdRenewer) suspend(x *renewal) {
+	o := x.object
+	b, ok := o.Producer.(*borrowedObject)
+	if !ok || x.suspended != nil || hr.remote.upstreamOf(o) != nil || o.Value() != nil && o.Value().Stored {
+		return
+	}
+	if isLossError(o.Value()) {
+		b.loss = hr.remote.clearLoss(o)
+	}
+	b.state.Apply(ownertransfer.OwnerLost)
+	b.suppressRequests()
+	x.suspended, b.renewing, x.deadline = b, true, hr.loop.now()+int64(hr.limits.answer)
+}
+
+// resume ends the wait of the readers. They get an error unless the object has found a source.
+func (hr *holdRenewer) resume(x *renewal) {
+	b, o := x.suspended, x.object
+	if b == nil {
+		return
+	}
+	x.suspended, b.renewing = nil, false
+	if o.Producer == b {
+		hr.ownerTransfers.endWait(o, b, func() *mobulav1.ErrorValue { return unrenewedError(x, b) })
+	}
+	b.loss = nil
+}
+
+// unrenewedError returns the error of a borrowed object whose hold could not be renewed.
+func unrenewedError(x *renewal, b *borrowedObject) *mobulav1.ErrorValue {
+	if x.phase == askingOwner {
+		return ownerUnreachableError(x.object, x.owner, x.cause)
+	}
+	return ownerLostError(x.object, b, x.owner.Node, x.cause)
+}
+
+// enter begins a phase, and queues the renewal for a peer.
+func (hr *holdRenewer) enter(x *renewal, phase renewalPhase, peer peerref.Ref) {
+	x.phase, x.deadline = phase, hr.loop.now()+int64(hr.limits.answer)
+	hr.queue(x, peer)
+}
+
+func (hr *holdRenewer) queue(x *renewal, peer peerref.Ref) {
+	waiting, running := hr.queues[peer]
+	if hr.queues[peer] = append(waiting, x); !running {
+		hr.loop.goBackground(func() { hr.run(peer) })
+	}
+}
+
+// finish ends a renewal, whether it has succeeded or not.
+func (hr *holdRenewer) finish(x *renewal) {
+	delete(hr.byObject, x.object)
+	hr.resume(x)
+	releaseAt(hr.loop, x.from, x.object.ID)
+	hr.count(x, false)
+}
+
+// count tells deathSettler whether it must wait for a renewal.
+func (hr *holdRenewer) count(x *renewal, counted bool) {
+	switch was := x.counted; {
+	case counted && !was:
+		x.counted = true
+		hr.settler.begin(x.from)
+	case !counted && was:
+		x.counted = false
+		hr.settler.end(x.from)
+	}
+}
+
+// isNeeded reports whether this node still needs a hold on an object. It may have become the owner.
+func (hr *holdRenewer) isNeeded(o *ownership.Object) bool {
+	return hr.dir.Lookup(o.ID) == o && (isBorrowed(o) || submitterOf(o) != nil && !isHandleOfLocal(o))
+}
+
+// run asks a peer for the holds in its queue, until the queue is empty or the node closes.
+func (hr *holdRenewer) run(peer peerref.Ref) {
+	for retry := backoff.New(recordRetry, recordRetryMax); ; {
+		var batch []*renewal
+		var change context.Context
+		hr.loop.locked(func() { change, batch = hr.settler.untilChange(), hr.take(peer) })
+		if len(batch) == 0 {
+			return
+		}
+		m := new(mobulav1.RenewHolds)
+		for _, x := range batch {
+			m.ObjectIds = append(m.ObjectIds, x.object.ID[:]...)
+		}
+		opening, cancel := context.WithTimeout(change, recordRetryMax) // The dial continues, but deadlines are checked meanwhile.
+		l, reply, err := hr.peers.askNode(opening, peer, &mobulav1.Query{Kind: &mobulav1.Query_RenewHolds{RenewHolds: m}})
+		cancel()
+		again := false
+		hr.loop.locked(func() {
+			if err == nil && l.session != nil {
+				again = hr.onReply(peer, l, batch, reply)
+			} else {
+				again = hr.onFailure(peer, batch)
+			}
+		})
+		if again {
+			sleep(change, retry.Next())
+		}
+	}
+}
+
+// take removes the renewals for the next query from a peer's queue. If it returns none, the goroutine of the queue must return.
+func (hr *holdRenewer) take(peer peerref.Ref) (batch []*renewal) {
+	for len(batch) == 0 && len(hr.queues[peer]) > 0 && !hr.loop.closing() {
+		all := hr.queues[peer]
+		count := min(len(all), renewalsMax)
+		hr.queues[peer] = all[count:]
+		var ownerless []*renewal
+		for _, x := range all[:count] {
+			switch gone := !peer.Known() || peer.Node == hr.id || hr.peers.hasDied(peer); {
+			case !hr.isNeeded(x.object):
+				hr.finish(x)
+			case !gone:
+				batch = append(batch, x)
+			case x.phase == askingOwner:
+				ownerless = append(ownerless, x)
+			default:
+				hr.askNext(x)
+			}
+		}
+		hr.onOwnerGone(ownerless)
+	}
+	if len(batch) == 0 {
+		delete(hr.queues, peer)
+	}
+	return batch
+}
+
+// onReply handles a peer's answer. It reports whether some renewals must ask again after a pause.
+func (hr *holdRenewer) onReply(peer peerref.Ref, l *link, batch []*renewal, reply *mobulav1.Reply) (again bool) {
+	lent, pending, elsewhere := idSet(reply.GetObjectIds()), idSet(reply.GetPendingObjectIds()), make(map[id.Object]peerref.Ref)
+	for _, m := range reply.GetElsewhere() {
+		for oid := range idSet(m.GetObjectIds()) {
+			elsewhere[oid] = peerref.Decode(m.GetNode())
+		}
+	}
+	var unknown []*renewal
+	for _, x := range batch {
+		next := elsewhere[x.object.ID]
+		outdated := next.Known() && (hr.peers.hasDied(next) || x.phase == askingOthers && next == x.owner) // The peer will notice that.
+		switch waits := pending[x.object.ID] || outdated; {
+		case lent[x.object.ID]:
+			hr.attach(x, l)
+		case waits && hr.loop.now() < x.deadline:
+			hr.queue(x, peer)
+			again = true
+		case !waits && next.Known() && next.Node != hr.id && x.redirects < redirectsMax:
+			if x.redirects++; x.phase == askingOwner {
+				x.owner, x.others = next, append(x.others, peer)
+			}
+			hr.queue(x, next)
+		case x.phase == askingOwner:
+			unknown = append(unknown, x)
+		default:
+			hr.askNext(x)
+		}
+	}
+	hr.onOwnerGone(unknown)
+	return again
+}
+
+// onFailure handles a query without an answer. It reports whether some renewals must ask again after a pause.
+func (hr *holdRenewer) onFailure(peer peerref.Ref, batch []*renewal) (again bool) {
+	for _, x := range batch {
+		if late := hr.loop.now() >= x.deadline; late && x.phase == askingOthers {
+			hr.askNext(x)
+			continue
+		} else if late {
+			hr.resume(x)
+		}
+		hr.queue(x, peer)
+		again = true
+	}
+	return again
+}
+
+// attach uses a hold that the peer of a link has given.
+func (hr *holdRenewer) attach(x *renewal, l *link) {
+	o := x.object
+	defer hr.finish(x)
+	b, borrowed := o.Producer.(*borrowedObject)
+	switch v := o.Value(); {
+	case !hr.isNeeded(o):
+		releaseAt(hr.loop, l, o.ID)
+	case borrowed && hr.remote.get(o.ID) == nil && (v == nil || !v.Stored):
+		if isLossError(v) {
+			hr.remote.clearLoss(o)
+		}
+		action := b.upstreamFound(l.ref())
+		hr.remote.trackLent(l, o, x.lasting)
+		hr.remote.requestFromOwner(o)
+		if action == ownertransfer.KillActor { // A client has stopped the task or the actor. The peer ignores the frame that does not apply.
+			hr.remoteActors.killAt(l, o.ID.Task())
+			hr.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: o.ID[:], Recursive: true})
+		}
+	case x.lasting && !hr.remote.hasLastingHold(o):
+		hr.lenders.add(o, l, l.ref())
+		hr.lenders.onReleased(o)
+	default:
+		releaseAt(hr.loop, l, o.ID)
+	}
+}
+
+// askNext asks the next node that may know a new owner. If none is left, the object is lost.
+func (hr *holdRenewer) askNext(x *renewal) {
+	if last := len(x.others) - 1; last >= 0 && hr.isNeeded(x.object) && ownerLost(x.object) {
+		peer := x.others[last]
+		x.others = x.others[:last]
+		hr.enter(x, askingOthers, peer)
+		return
+	}
+	x.phase = askingOthers
+	hr.finish(x)
+}
+
+func (hr *holdRenewer) leftovers() int { return len(hr.byObject) }

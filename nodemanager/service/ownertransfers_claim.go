@@ -1,0 +1,355 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+// objectClaimer finds new owners for the objects that this node holds and whose owner is gone (ADR 15). Every holder does the same:
+//
+//   - If it has the value, it claims the object, so that the other holders find it.
+//   - If the object has the record of a small value, it restores the value.
+//   - If the object has the record of a task, or of an actor that is lost, it claims the task or the actor. The winner replays the record.
+//   - If the object is the handle of a live actor, the actor's record names the node to ask.
+//   - Otherwise it waits until the death is settled. By then every other holder has made its claim.
+//
+// Invariant: the control plane grants each task and each actor of a lost owner to one node.
+//
+// The methods that take a context run without the lock.
+type objectClaimer struct {
+	*shared
+	loop           *eventLoop
+	recorder       *recorder.Recorder
+	jobs           *jobTable
+	peers          *peerLinks
+	settler        *deathSettler
+	lineageRecords *lineageRecords
+	ownerTransfers *ownerTransfers
+}
+
+// ownerSearch is the search for new owners of some objects of one job.
+type ownerSearch struct {
+	job     *job
+	lost    []peerref.Ref // the owners that are gone, the latest last
+	cause   *mobulav1.ErrorValue
+	objects []*ownership.Object
+	holder  takeoverHolder
+
+	transfer *ownerTransfer
+	records  ownertransfer.Loaded
+	actors   map[id.Object]*mobulav1.ActorRecord
+	owners   map[id.Object]peerref.Ref // the new owners, as far as they are known
+	needed   []*ownership.Object       // the objects that only records need, and that have records of their own
+}
+
+// takeoverHolder is told how a takeover proceeds. Its methods are called under the lock.
+type takeoverHolder interface {
+	// borrow asks a node for a pending object that a record needs.
+	borrow(o *ownership.Object, owner peerref.Ref, cause *mobulav1.ErrorValue)
+	// awaitSettlement reports that this node has made all its claims, and waits for those of other nodes.
+	awaitSettlement(o *ownership.Object)
+	// decided is called once for each object. owner is the zero value if this node has the object now, or if no new owner is known.
+	decided(o *ownership.Object, owner peerref.Ref)
+}
+
+func (x *ownerSearch) add(o *ownership.Object) { x.objects = append(x.objects, o) }
+
+// keepOnly removes the objects that fail a test.
+func (x *ownerSearch) keepOnly(test func(*ownership.Object) bool) {
+	x.objects = slices.DeleteFunc(x.objects, func(o *ownership.Object) bool { return !test(o) })
+}
+
+func (x *ownerSearch) latest() peerref.Ref { return x.lost[len(x.lost)-1] }
+
+// begin starts a takeover.
+func (oc *objectClaimer) begin(x *ownerSearch) {
+	x.transfer = oc.ownerTransfers.activate(newLink(x.latest().Node, x.job), x.cause)
+	var awaiting []id.Object
+	for _, o := range x.objects {
+		if ownerLost(o) {
+			awaiting = append(awaiting, o.ID)
+		}
+	}
+	oc.loop.goBackground(func() {
+		ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.ctx), oc.limits.transfer)
+		defer cancel()
+		err := untilDone(ctx, func() error { return oc.load(ctx, x, awaiting) })
+		oc.loop.locked(func() { awaiting = oc.claim(x, err == nil) })
+		if err == nil {
+			err = untilDone(ctx, func() error { return oc.findOwners(ctx, x, awaiting) })
+		}
+		if err != nil && oc.ctx.Err() == nil {
+			oc.log.Warn("cannot take over the objects of a lost node: the control plane does not answer", "node", x.latest().Node, "error", err)
+		}
+		if oc.loop.locked(func() { awaiting = oc.replay(x, err == nil && oc.peers.hasDied(x.latest())) }); len(awaiting) > 0 {
+			oc.findAfterSettlement(x, awaiting)
+		}
+	})
+}
+
+// untilDone calls attempt until it succeeds or ctx ends.
+func untilDone(ctx context.Context, attempt func() error) error {
+	for retry := backoff.New(recordRetry, recordRetryMax); ; {
+		if err := attempt(); err == nil || !retry.Wait(ctx) {
+			return err
+		}
+	}
+}
+
+// load reads the lineage records and the records of the actors among them. An owner may have been lost before it had written its own records.
+func (oc *objectClaimer) load(ctx context.Context, x *ownerSearch, wanted []id.Object) (err error) {
+	x.records = make(ownertransfer.Loaded)
+	for _, owner := range x.lost {
+		records, err := oc.lineageRecords.load(ctx, ownertransfer.Key{Owner: owner.Node}, wanted)
+		if err != nil {
+			return err
+		}
+		for oid, r := range records {
+			if r != nil {
+				x.records[oid] = r
+			}
+		}
+	}
+	handles := slices.Clone(wanted)
+	for aid := range x.records.Actors() {
+		handles = append(handles, aid.Object(0))
+	}
+	x.actors, err = oc.readActors(ctx, handles)
+	return err
+}
+
+// readActors reads the records of the actors whose handles are among some objects. It fails if a shard has not applied a death yet.
+func (oc *objectClaimer) readActors(ctx context.Context, objects []id.Object) (map[id.Object]*mobulav1.ActorRecord, error) {
+	records, err := actorRecords(ctx, oc.shared, objects)
+	for _, r := range records {
+		if r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD && oc.peers.hasDied(peerref.OfRecord(r.GetNode())) {
+			return nil, errors.New("the record of an actor still names a dead node")
+		}
+	}
+	return records, err
+}
+
+// isLost reports whether an actor, whose record may be nil, has died with its node and its owner.
+func isLost(r *mobulav1.ActorRecord) bool {
+	return r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD && r.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_NODE_LOST && r.GetMaxRestarts() != 0
+}
+
+// claim keeps the records that this node can replay, and makes its claims. It returns the objects whose new owners must be looked up.
+func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object) {
+	if loaded {
+		x.job = oc.replayingJob(x)
+	}
+	oc.ownerTransfers.prepareReplay(x.transfer, x.job)
+	if !loaded {
+		x.records = nil
+		return nil
+	}
+	all := x.records
+	x.records = make(ownertransfer.Loaded)
+	for _, o := range x.objects {
+		switch v := o.Value(); {
+		case oc.dir.Lookup(o.ID) != o:
+		case x.actors[o.ID] == nil && (v != nil && !isLossError(v) || !isBorrowed(o)):
+			if !x.job.Ended() && !x.job.isNodeJob() {
+				oc.lineageRecords.claim(x.job, x.latest().Node, o.ID)
+			}
+		case ownerLost(o):
+			unknown = append(unknown, o.ID)
+			if !borrowState(o).Stopped() && oc.mayReplay(x, all, o.ID) {
+				oc.claimRecord(x, all, o.ID)
+			}
+		}
+	}
+	for _, o := range x.needed {
+		unknown = append(unknown, o.ID)
+	}
+	return unknown
+}
+
+// replayingJob returns the job in which records are replayed. That is the job of a recorded task if this node has it, because the refs may have
+// come through another job.
+func (oc *objectClaimer) replayingJob(x *ownerSearch) *job {
+	found := x.job
+	for _, o := range x.objects {
+		jid, err := id.FromBytes[id.Job](x.records[o.ID].GetJobId())
+		if j := oc.jobs.get(jid); err == nil && j != nil && !j.spillback.onlyCalls {
+			if found = j; j == x.job {
+				break
+			}
+		}
+	}
+	return found
+}
+
+// mayReplay reports whether an object has a record that this node can replay. A task or an actor needs its job and its program.
+func (oc *objectClaimer) mayReplay(x *ownerSearch, all ownertransfer.Loaded, oid id.Object) bool {
+	r, j := all[oid], x.job
+	if r == nil || j.Ended() || j.isNodeJob() || oc.loop.closing() {
+		return false
+	}
+	return len(r.GetSubmit()) == 0 || string(r.GetJobId()) == string(j.id[:]) && !j.spillback.onlyCalls && (!all.IsActor(oid) || isLost(x.actors[oid]))
+}
+
+// claimRecord keeps and claims one record. It creates the objects that the record needs and this node lacks.
+func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, oid id.Object) {
+	r := all[oid]
+	if x.records[oid] != nil {
+		return
+	}
+	x.records[oid] = r
+	if all.IsActor(oid) {
+		oc.claimActor(x.transfer, x.actors[oid])
+	} else if len(r.GetSubmit()) > 0 {
+		oc.lineageRecords.claim(x.job, x.latest().Node, oid.Task().Object(0))
+	}
+	owners := make(map[id.Object]peerref.Ref)
+	for _, m := range r.GetOwners() {
+		for need := range idSet(m.GetObjectIds()) {
+			owners[need] = peerref.Decode(m.GetNode())
+		}
+	}
+	for encoded := range slices.Chunk(r.GetNeeds(), id.ObjectSize) {
+		need := id.Object(encoded)
+		if len(all[need].GetTemplate()) > 0 {
+			oc.claimRecord(x, all, need)
+			continue
+		}
+		o, created := oc.provide(x, need)
+		switch owner, foreign := owners[need]; {
+		case !created:
+		case oc.mayReplay(x, all, need):
+			x.needed = append(x.needed, o)
+			oc.claimRecord(x, all, need)
+		case foreign:
+			x.holder.borrow(o, owner, x.cause)
+		default:
+			x.holder.borrow(o, x.latest(), x.cause)
+		}
+	}
+}
+
+// provide holds an object for the replay. If this node does not know the object, it creates one that awaits an owner.
+func (oc *objectClaimer) provide(x *ownerSearch, oid id.Object) (o *ownership.Object, created bool) {
+	if o = oc.dir.Lookup(oid); o == nil {
+		o, created = oc.ownerTransfers.addPlaceholder(x.transfer, x.job, oid), true
+		defer oc.dir.Drop(o) // Create has added a hold for a producer, and this node has none.
+	}
+	oc.dir.Hold(o, x.transfer.submitter.id)
+	markShared(nil, x.job, []*ownership.Object{o})
+	return o, created
+}
+
+// claimActor asks the control plane whether this node may start the next incarnation of an actor.
+func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorRecord) {
+	claim := x.machine.Claim(id.Actor(record.GetActorId()))
+	c := &mobulav1.InheritActor{ActorId: record.GetActorId(), From: record.GetNode().GetNodeId(), Node: oc.nodeRef()}
+	oc.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
+			claim.Refuse()
+			oc.log.Info("cannot take over an actor of a lost node", "class", record.GetClass(), "actor", claim.Actor, "reason", r.GetMessage())
+		} else if claim.Grant(r.GetIncarnation()) == ownertransfer.RecordDeath {
+			oc.ownerTransfers.recordDeath(x, claim)
+		}
+	})
+}
+
+// findOwners reads who has won the claims for some objects, and which nodes have the actors among them. The latest owner is not asked again.
+func (oc *objectClaimer) findOwners(ctx context.Context, x *ownerSearch, objects []id.Object) error {
+	owners, err := oc.lineageRecords.winners(ctx, x.latest().Node, objects)
+	if err != nil {
+		return err
+	}
+	actors, err := oc.readActors(ctx, slices.DeleteFunc(slices.Clone(objects), func(oid id.Object) bool { return x.actors[oid] == nil }))
+	if err != nil {
+		return err
+	}
+	self := peerref.OfRecord(oc.nodeRef())
+	addresses := map[peerref.Ref]peerref.Ref{self: self}
+	for _, oid := range objects {
+		r := actors[oid]
+		if r == nil || r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+			continue
+		}
+		for _, at := range []peerref.Ref{peerref.OfRecord(r.GetNode()), peerref.OfRecord(r.GetHome())} { // The owner comes last, and is preferred.
+			if oc.peers.hasDied(at) || slices.ContainsFunc(x.lost, func(p peerref.Ref) bool { return p.Node == at.Node && p.Epoch == at.Epoch }) {
+				continue
+			}
+			if _, known := addresses[at]; !known {
+				if addresses[at], err = oc.peers.withAddress(ctx, at); err != nil {
+					return err
+				}
+			}
+			owners[oid] = addresses[at]
+		}
+	}
+	x.owners = owners
+	maps.Copy(x.actors, actors)
+	return nil
+}
+
+// isSelf reports whether a new owner is this epoch of this node.
+func (oc *objectClaimer) isSelf(p peerref.Ref) bool {
+	return p.Node == oc.id && p.Epoch == oc.cfg.Epoch
+}
+
+// replay replays the records that this node has won, and decides about the objects. If mayWait is set, it returns those for which another node
+// may still make a claim.
+func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Object) {
+	for oid, r := range x.records {
+		if len(r.GetSubmit()) > 0 && !oc.isSelf(x.owners[oid]) {
+			delete(x.records, oid)
+		}
+	}
+	for _, o := range x.needed {
+		if x.records[o.ID] == nil && x.owners[o.ID].Known() {
+			x.holder.borrow(o, x.owners[o.ID], x.cause)
+		}
+	}
+	oc.ownerTransfers.replay(x.transfer, x.records, x.objects)
+	x.keepOnly(func(o *ownership.Object) bool {
+		record := x.actors[o.ID]
+		if mayWait && o.Live() && ownerLost(o) && !x.owners[o.ID].Known() && (record == nil && o.Value() == nil || isLost(record) && !record.GetDetached()) {
+			undecided = append(undecided, o.ID)
+			x.holder.awaitSettlement(o)
+			return true
+		}
+		oc.decide(x, o)
+		return false
+	})
+	return undecided
+}
+
+// findAfterSettlement decides about the remaining objects once all nodes have made their claims. The caller must not hold the lock.
+func (oc *objectClaimer) findAfterSettlement(x *ownerSearch, objects []id.Object) {
+	oc.settler.await(x.transfer.link)
+	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.ctx), oc.limits.transfer)
+	defer cancel()
+	_ = untilDone(ctx, func() error { return oc.findOwners(ctx, x, objects) }) // Without an answer, the objects are lost.
+	oc.loop.locked(func() {
+		for _, o := range x.objects {
+			oc.decide(x, o)
+		}
+	})
+}
+
+// decide tells the holder about one object. Any node may restart a lost detached actor, so a search follows for its handle.
+func (oc *objectClaimer) decide(x *ownerSearch, o *ownership.Object) {
+	owner := x.owners[o.ID]
+	if oc.isSelf(owner) {
+		owner = peerref.Ref{}
+	}
+	if record := x.actors[o.ID]; isLost(record) && record.GetDetached() && o.Live() && ownerLost(o) {
+		oc.ownerTransfers.searchForAnyJob(o, x.transfer.link, x.cause)
+	}
+	x.holder.decided(o, owner)
+}
